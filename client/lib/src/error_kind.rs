@@ -4,22 +4,19 @@ use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
 
 use crate::{
-    append_error::AppendError,
-    backup::{BackupError, BackupUpdateError},
-    call::CallError,
-    command::CommandError,
-    evidence_export::EvidenceExportError,
-    export::ExportError,
-    fault::Fault,
-    held::HeldError,
-    lane::LaneError,
-    lineage::LineageError,
-    membership::MembershipError,
-    payload::PayloadError,
-    proposal::ProposeError,
-    proven::ProofError,
-    registered::PolicyDerivationError,
-    tile_archive::TileArchiveError,
+    admin::{command::CommandError, membership::MembershipError},
+    audit::{
+        backup::{BackupError, BackupUpdateError},
+        checkpoint_store::HeldError,
+        evidence_export::EvidenceExportError,
+        lineage::LineageError,
+        node_policy::PolicyDerivationError,
+        proof_export::ExportError,
+        tile_archive::TileArchiveError,
+        verified_entry::ProofError,
+    },
+    connection::{fault::Fault, retry::CallError},
+    ingest::{append_error::AppendError, lane::LaneError, payload::PayloadError, proposal::ProposeError},
 };
 
 /// The category of an error.

@@ -1,0 +1,123 @@
+//! Membership changes. They are sent to the leader, and never retried.
+
+use std::time::Duration;
+
+use proofline_proto::v1;
+use thiserror::Error;
+
+use crate::connection::{
+    client::{Client, Link, with_timeout},
+    fault::Fault,
+    refusal::Reason,
+    retry::CallError,
+};
+
+/// An error changing the membership. The change may or may not have happened.
+#[derive(Debug, Error)]
+pub enum MembershipError {
+    /// No node returned the cluster status.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// There is no leader.
+    #[error("the cluster has no leader")]
+    NoLeader,
+    /// The leader is not in the profile.
+    #[error("the leader is {name}, but the profile has no endpoint with its address {address}")]
+    LeaderNotInProfile {
+        /// Its name in the membership.
+        name: String,
+        /// Its client address in the membership.
+        address: String,
+    },
+    /// The leader refused or aborted the change. Nothing changed, unless its message says otherwise.
+    #[error("{endpoint}: {fault}")]
+    Refused {
+        /// The leader's endpoint.
+        endpoint: String,
+        /// The response.
+        fault: Fault,
+    },
+    /// The connection broke or timed out. The change may be in progress, and repeating it is safe.
+    #[error("{endpoint}: {fault}; the change may still take effect")]
+    FateUnknown {
+        /// The leader's endpoint.
+        endpoint: String,
+        /// The error.
+        fault: Fault,
+    },
+}
+
+impl Client {
+    /// Adds and removes voters, through the leader. On return, new voters have caught up and vote, and removed ones do not.
+    ///
+    /// # Errors
+    /// [`MembershipError`]. Never retried automatically.
+    pub async fn change_membership(&self, change: v1::ChangeMembershipRequest, within: Duration) -> Result<Vec<u64>, MembershipError> {
+        let link = self.leader().await?;
+        match with_timeout(within, link.control_api().change_membership(change)).await {
+            Ok(answer) => Ok(answer.into_inner().voters),
+            Err(fault) if is_settled(&fault) => Err(MembershipError::Refused { endpoint: link.endpoint().to_owned(), fault }),
+            Err(fault) => Err(MembershipError::FateUnknown { endpoint: link.endpoint().to_owned(), fault }),
+        }
+    }
+
+    /// Tries each node until one names a leader: a joining or partitioned node may know none while others do.
+    async fn leader(&self) -> Result<Link, MembershipError> {
+        let first = self.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
+        let mut named = leader_of(first);
+        for link in self.links().iter().filter(|_| self.links().len() > 1) {
+            if named.is_some() {
+                break;
+            }
+            let asked = with_timeout(self.retry().within, link.control_api().cluster_status(v1::ClusterStatusRequest {})).await;
+            named = asked.ok().and_then(|answer| leader_of(answer.into_inner()));
+        }
+        let leader = named.ok_or(MembershipError::NoLeader)?;
+        let is_leader = |link: &&Link| link.endpoint().split_once("://").is_some_and(|(_, address)| address == leader.client_address);
+        let link = self.links().iter().find(is_leader).cloned();
+        link.ok_or(MembershipError::LeaderNotInProfile { name: leader.name, address: leader.client_address })
+    }
+}
+
+/// Returns whether the change is no longer in progress: the leader reported its result.
+fn is_settled(fault: &Fault) -> bool {
+    match fault {
+        Fault::Refused(refusal) => {
+            !refusal.is_node_specific() || matches!(refusal.reason, Reason::MemberUnreachable | Reason::DidNotCatchUp)
+        }
+        Fault::Connection(_) | Fault::TimedOut(_) => false,
+    }
+}
+
+fn leader_of(status: v1::ClusterStatusResponse) -> Option<v1::NodeStatus> {
+    status.nodes.into_iter().find(|node| node.node_id == status.leader_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+    use crate::Refusal;
+
+    #[test]
+    fn a_change_that_the_leader_gave_up_is_not_under_way() {
+        let refused =
+            |code, reason| Fault::Refused(Refusal { code, reason, message: String::new(), values: Default::default(), retry_after: None });
+        for settled in [
+            refused(Code::Unavailable, Reason::MemberUnreachable),
+            refused(Code::DeadlineExceeded, Reason::DidNotCatchUp),
+            refused(Code::FailedPrecondition, Reason::PayloadsNotRepaired),
+        ] {
+            assert!(is_settled(&settled), "{settled}");
+        }
+        for open in [
+            refused(Code::Unavailable, Reason::NoLeader),
+            refused(Code::DeadlineExceeded, Reason::FateUnknown),
+            Fault::Connection("reset".to_owned()),
+            Fault::TimedOut(Duration::from_secs(1)),
+        ] {
+            assert!(!is_settled(&open), "{open}");
+        }
+    }
+}

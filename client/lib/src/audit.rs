@@ -1,0 +1,33 @@
+//! Reading a ledger with proofs: entries, lineage, reviews, evidence files, archives and backups.
+
+pub(crate) mod backup;
+pub(crate) mod checkpoint_store;
+pub(crate) mod containment;
+pub(crate) mod entries;
+pub(crate) mod evidence_export;
+pub(crate) mod lineage;
+pub(crate) mod multi_proof;
+pub(crate) mod node_policy;
+pub(crate) mod proof_export;
+pub(crate) mod review;
+pub(crate) mod successor_policy;
+pub(crate) mod tile;
+pub(crate) mod tile_archive;
+pub(crate) mod verified_entry;
+pub(crate) mod verified_reader;
+
+pub use backup::{Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError};
+pub use checkpoint_store::{Comparison, HeldCheckpoints, HeldError};
+pub use entries::{EntryReader, EntryRun, ReadMode};
+pub use evidence_export::{EvidenceExportError, EvidenceRequest, ExportReport, IncludePayloads};
+pub use lineage::{Lineage, LineageError, TracedPage};
+pub use node_policy::{PolicyDerivationError, PolicyOverTime};
+pub use proof_export::{ExportError, Receipt, SessionName, SessionView};
+pub use review::{
+    AccessReview, Authority, ChainLink, CollectorNumbering, Coverage, EpochNumbering, Explanation, HeldCredential, IntentMatch, LinkName,
+    NotAnAction, PurposeDeclared, ReportedAccess, ReportedAccesses, SILENCE_MAX_NS, Usage, authority_of, coverage_of, explain,
+    numbering_of, review_access,
+};
+pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
+pub use verified_entry::{ProofError, ProvenEntry};
+pub use verified_reader::ProvenReader;

@@ -1,0 +1,18 @@
+//! Compliance and incident analyses over a set of entries. They make no requests, and rely only on the entries. Pass verified entries: all
+//! of a session, or all of a key.
+
+mod access;
+mod authority;
+mod coverage;
+mod explanation;
+mod numbering;
+mod reported_access;
+#[cfg(test)]
+mod tests;
+
+pub use access::{AccessReview, PurposeDeclared, Usage, review_access};
+pub use authority::{Authority, HeldCredential, authority_of};
+pub use coverage::{Coverage, coverage_of};
+pub use explanation::{ChainLink, Explanation, LinkName, NotAnAction, explain};
+pub use numbering::{CollectorNumbering, EpochNumbering, SILENCE_MAX_NS, numbering_of};
+pub use reported_access::{IntentMatch, ReportedAccess, ReportedAccesses};

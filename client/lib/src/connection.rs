@@ -1,0 +1,25 @@
+//! Connecting to a ledger: profiles, TLS, failover between nodes, and retries.
+
+pub(crate) mod certificate;
+pub(crate) mod client;
+pub(crate) mod coalescing;
+pub(crate) mod fault;
+pub(crate) mod known_logs;
+pub(crate) mod profile;
+pub(crate) mod refusal;
+pub(crate) mod renewal;
+pub(crate) mod retry;
+pub(crate) mod slow_call;
+pub(crate) mod transport;
+
+pub use certificate::{OwnCertificate, RenewalError};
+pub use client::{Client, Link, LogChannel, LogMetadata};
+pub use coalescing::CoalescingStream;
+pub use fault::Fault;
+pub use known_logs::KnownLogs;
+pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
+pub use refusal::Refusal;
+pub use renewal::{PublishedCertificates, RenewedCertificate};
+pub use retry::{CallError, RetryPolicy};
+pub use slow_call::SlowCall;
+pub use transport::TlsError;

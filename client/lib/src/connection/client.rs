@@ -1,0 +1,312 @@
+//! The client of a ledger. It connects to several nodes, any of which can serve every request.
+
+mod link;
+mod log_discovery;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use proofline_proto::v1::{audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient};
+use tokio::{task::JoinSet, time::Instant};
+use tonic::{Response, Status, transport::Channel};
+
+pub use self::link::{Link, LogChannel, LogMetadata};
+use crate::connection::{
+    certificate::RenewalSchedule,
+    fault::Fault,
+    known_logs::KnownLogsCache,
+    profile::{Endpoint, Profile},
+    retry::{CallError, RetryPolicy, RetryState},
+    slow_call::{SlowCall, SlowCallListener},
+    transport::{TlsError, channel},
+};
+
+/// A client for the nodes of one ledger. Cheap to clone; clones share the preferred node.
+#[derive(Clone, Debug)]
+pub struct Client {
+    links: Arc<[Link]>,
+    current: Arc<AtomicUsize>,
+    retry: RetryPolicy,
+    listener: Option<SlowCallListener>,
+    /// `None` without TLS.
+    renewal: Option<Arc<RenewalSchedule>>,
+    ledger: Arc<SharedState>,
+    is_pinned: bool,
+}
+
+/// State shared by all clients created from one profile.
+#[derive(Debug)]
+struct SharedState {
+    nodes: Arc<[Link]>,
+    current: Arc<AtomicUsize>,
+    /// Servers of ended logs, by the number of the log.
+    servers: BTreeMap<u32, Vec<Link>>,
+    logs: Arc<KnownLogsCache>,
+    /// When the last survey of the nodes began. Held during a survey, so that many calls wait for one.
+    surveyed: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Client {
+    /// Creates a client for every endpoint of a profile. Connections are opened on first use.
+    ///
+    /// # Errors
+    /// [`TlsError`] when the certificate files cannot be used.
+    pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
+        // Each endpoint gets a share of the timeout, so that one that hangs leaves time for the others.
+        let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
+        let mut logs = KnownLogsCache::open(&profile.origin, &profile.path);
+        // A collector needs no policy, so an unreadable one is not an error here.
+        let policy = profile.policy.is_file().then(|| profile.load_policy().ok()).flatten();
+        logs.of_policy = policy.and_then(|policy| policy.newest_log(&profile.origin)).unwrap_or(0);
+        let logs = Arc::new(logs);
+        let link = |(index, endpoint): (usize, &Endpoint)| {
+            Ok(Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, index, Arc::clone(&logs)))
+        };
+        let links_to = |endpoints: &[Endpoint]| endpoints.iter().enumerate().map(link).collect::<Result<Vec<_>, TlsError>>();
+        let (links, current): (Arc<[Link]>, Arc<AtomicUsize>) = (links_to(&profile.endpoints)?.into(), Arc::default());
+        let mut servers = BTreeMap::<u32, Vec<Link>>::new();
+        // `Profile::load` has already reported any error in them.
+        for log in profile.ended_logs().unwrap_or_default() {
+            servers.entry(log.number).or_default().extend(links_to(&log.endpoints)?);
+        }
+        let ledger = SharedState {
+            nodes: Arc::clone(&links),
+            current: Arc::clone(&current),
+            servers,
+            logs,
+            surveyed: tokio::sync::Mutex::default(),
+        };
+        let renewal = profile.tls.as_ref().map(|files| Arc::new(RenewalSchedule::of(files)));
+        Ok(Self { links, current, retry, listener: None, renewal, ledger: Arc::new(ledger), is_pinned: false })
+    }
+
+    /// Returns a client that invokes a callback once for each call without a response after three seconds, even if the node is waiting by
+    /// design. The call continues. Readers that follow the log and calls to a single node ([`Self::pinned`]) are not reported.
+    #[must_use]
+    pub fn telling_slow(self, on_slow: impl Fn(SlowCall) + Send + Sync + 'static) -> Self {
+        Self { listener: Some(SlowCallListener::new(on_slow)), ..self }
+    }
+
+    /// Returns a client for a single node, by its index in the profile, or `None` if the index is out of range.
+    #[must_use]
+    pub fn pinned(&self, index: usize) -> Option<Self> {
+        let link = self.links.get(index)?.at(0, self.selected_log());
+        Some(Self { links: vec![link].into(), current: Arc::default(), listener: None, is_pinned: true, ..self.clone() })
+    }
+
+    /// Makes a node the preferred one, by its [`Link::endpoint`]. An endpoint that is not in the profile is ignored.
+    #[must_use]
+    pub fn asking_first(self, endpoint: &str) -> Self {
+        if let Some(link) = self.links.iter().find(|link| link.endpoint() == endpoint) {
+            self.current.store(link.index, Ordering::Relaxed);
+        }
+        self
+    }
+
+    /// Returns a client with a different retry policy.
+    #[must_use]
+    pub fn with_retry(&self, retry: RetryPolicy) -> Self {
+        Self { retry, ..self.clone() }
+    }
+
+    /// Returns a client that does not report slow calls.
+    pub(crate) fn quiet(&self) -> Self {
+        Self { listener: None, ..self.clone() }
+    }
+
+    /// Returns the retry policy.
+    #[must_use]
+    pub fn retry(&self) -> RetryPolicy {
+        self.retry
+    }
+
+    /// Returns every node, in the order of the profile.
+    #[must_use]
+    pub fn links(&self) -> &[Link] {
+        &self.links
+    }
+
+    /// Returns the node for the next attempt.
+    #[must_use]
+    pub fn link(&self) -> &Link {
+        let index = self.current.load(Ordering::Relaxed) % self.links.len().max(1);
+        #[expect(clippy::indexing_slicing, reason = "a profile has at least one endpoint, and the place is taken modulo their number")]
+        &self.links[index]
+    }
+
+    /// Returns the `Ingest` client of the node for the next attempt.
+    #[must_use]
+    pub fn ingest_api(&self) -> IngestClient<LogChannel> {
+        self.link().ingest_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
+    #[must_use]
+    pub fn ingest(&self) -> IngestClient<Channel> {
+        self.link().ingest()
+    }
+
+    /// Returns the `Audit` client of the node for the next attempt.
+    #[must_use]
+    pub fn audit_api(&self) -> AuditClient<LogChannel> {
+        self.link().audit_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
+    #[must_use]
+    pub fn audit(&self) -> AuditClient<Channel> {
+        self.link().audit()
+    }
+
+    /// Returns the `Control` client of the node for the next attempt.
+    #[must_use]
+    pub fn control_api(&self) -> ControlClient<LogChannel> {
+        self.link().control_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
+    #[must_use]
+    pub fn control(&self) -> ControlClient<Channel> {
+        self.link().control()
+    }
+
+    /// Retries a call until a node responds or the retry policy's timeout passes. Backs off between attempts, and fails over to the next
+    /// node after each node-specific fault.
+    ///
+    /// Use it only for idempotent requests. Every request except `ChangeMembership` is idempotent.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn call<T, F, Fut>(&self, mut call: F) -> Result<T, CallError>
+    where
+        F: FnMut(Link) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut attempts = self.attempts();
+        loop {
+            let (link, newest) = (self.link().clone(), self.newest_log());
+            let fault = match with_timeout(self.retry.attempt, call(link.clone())).await {
+                Ok(answer) => {
+                    self.renew_in_background();
+                    return Ok(answer.into_inner());
+                }
+                Err(fault) => fault,
+            };
+            let fault = self.follow(newest, fault).await;
+            self.fail_over(&link, &fault);
+            attempts.back_off(&link.endpoint, fault).await?;
+        }
+    }
+
+    /// Sends a hedged request: calls one node, and one more each time `hedge_delay` passes without a response. The first definite response
+    /// wins, so a hanging node costs only that delay.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub(crate) async fn call_hedged<T, F, Fut>(&self, within: Duration, hedge_delay: Duration, mut call: F) -> Result<T, CallError>
+    where
+        T: Send + 'static,
+        F: FnMut(Link) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>> + Send + 'static,
+    {
+        let until = Instant::now() + within;
+        let mut attempts = RetryState::begin(RetryPolicy { within, attempt: within }, self.links.len(), None);
+        let mut last = (self.link().endpoint.clone(), Fault::TimedOut(within));
+        let (mut in_flight, mut next, mut last_called) = (JoinSet::new(), Instant::now(), None::<Link>);
+        loop {
+            tokio::select! {
+                biased;
+                Some(answered) = in_flight.join_next() => match answered {
+                    Ok((_, Ok(answer))) => {
+                        self.renew_in_background();
+                        return Ok(answer);
+                    }
+                    Ok((link, Err(fault))) => {
+                        self.fail_over(&link, &fault);
+                        last = (link.endpoint.clone(), fault.clone());
+                        match attempts.next_backoff(&link.endpoint, fault) {
+                            Ok(pause) => next = next.min(Instant::now() + pause),
+                            // Another node may still respond.
+                            Err(CallError::GaveUp { .. }) if !in_flight.is_empty() => next = until,
+                            Err(error) => return Err(error),
+                        }
+                    }
+                    // The runtime is shutting down.
+                    Err(_) => next = until,
+                },
+                () = reached(next), if next < until => {
+                    if let Some(silent) = &last_called {
+                        self.fail_over(silent, &Fault::TimedOut(hedge_delay));
+                    }
+                    let link = last_called.insert(self.link().clone()).clone();
+                    let answer = with_timeout(within, call(link.clone()));
+                    let (client, newest) = (self.clone(), self.newest_log());
+                    in_flight.spawn(async move {
+                        match answer.await {
+                            Ok(answer) => (link, Ok(answer.into_inner())),
+                            Err(fault) => (link, Err(client.follow(newest, fault).await)),
+                        }
+                    });
+                    next = Instant::now() + hedge_delay;
+                }
+                () = tokio::time::sleep_until(until) => return Err(attempts.gave_up(&last.0, last.1)),
+            }
+        }
+    }
+
+    /// Returns the certificate renewal schedule.
+    pub(crate) fn renewal(&self) -> Option<&RenewalSchedule> {
+        self.renewal.as_deref()
+    }
+
+    fn ended_log(&self) -> Option<u32> {
+        self.selected_log().filter(|log| *log < self.newest_log())
+    }
+
+    /// Creates the retry state for one call.
+    pub(crate) fn attempts(&self) -> RetryState {
+        RetryState::begin(self.retry, self.links.len(), self.listener.as_ref()).of_ended_log(self.ended_log())
+    }
+
+    /// Creates the retry state for a call that is not reported when it is slow.
+    pub(crate) fn unmonitored_attempts(&self) -> RetryState {
+        RetryState::begin(self.retry, self.links.len(), None).of_ended_log(self.ended_log())
+    }
+
+    /// Fails over to the next node, if the fault is node-specific and no other call has done so already.
+    pub(crate) fn fail_over(&self, link: &Link, fault: &Fault) {
+        if fault.is_node_specific() {
+            let next = (link.index + 1) % self.links.len().max(1);
+            // Failure means that another call has failed over already.
+            let _ = self.current.compare_exchange(link.index, next, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Sleeps until a time. If it has passed, returns without waiting for the timer's next tick.
+async fn reached(time: Instant) {
+    if time > Instant::now() {
+        tokio::time::sleep_until(time).await;
+    }
+}
+
+/// Waits for a response, with a timeout.
+pub(crate) async fn with_timeout<T>(within: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Fault> {
+    match tokio::time::timeout(within, answer).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(status)) => Err(Fault::of(&status)),
+        Err(_) => Err(Fault::TimedOut(within)),
+    }
+}

@@ -1,0 +1,149 @@
+//! The connection to one node.
+
+use std::sync::Arc;
+
+use proofline_proto::{
+    logs,
+    v1::{
+        audit_client::AuditClient, browse_client::BrowseClient, control_client::ControlClient, ingest_client::IngestClient,
+        logs_client::LogsClient, payloads_client::PayloadsClient,
+    },
+};
+use tonic::{
+    Request, Status,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
+
+use crate::connection::{known_logs::KnownLogsCache, profile::Endpoint};
+
+/// Maximum size of a received message: a page of a thousand large entries.
+const RECEIVED_BYTES_MAX: usize = 80 << 20;
+/// Maximum size of a sent message: a full batch.
+const SENT_BYTES_MAX: usize = 8 << 20;
+
+/// A channel that adds the client's known logs to each request.
+pub type LogChannel = InterceptedService<Channel, LogMetadata>;
+
+/// Adds the newest known log, and the log being read, to the metadata of each request.
+#[derive(Clone, Debug)]
+pub struct LogMetadata {
+    known: Arc<KnownLogsCache>,
+    log: Option<u32>,
+    at_least: u32,
+}
+
+impl Interceptor for LogMetadata {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert(logs::NEWEST_LOG, self.known.get().newest().max(self.at_least).into());
+        if let Some(log) = self.log {
+            request.metadata_mut().insert(logs::LOG, log.into());
+        }
+        Ok(request)
+    }
+}
+
+/// A connection to one node, with its services. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Link {
+    pub(super) endpoint: Arc<str>,
+    channel: Channel,
+    pub(super) index: usize,
+    known: Arc<KnownLogsCache>,
+    /// The log that `Audit` reads; `None` is the newest.
+    pub(super) log: Option<u32>,
+}
+
+impl Link {
+    pub(super) fn new(endpoint: &Endpoint, channel: Channel, index: usize, known: Arc<KnownLogsCache>) -> Self {
+        Self { endpoint: endpoint.to_string().into(), channel, index, known, log: None }
+    }
+
+    /// Returns the same connection for another client.
+    pub(super) fn at(&self, index: usize, log: Option<u32>) -> Self {
+        Self { index, log, ..self.clone() }
+    }
+
+    /// A policy that names a successor keeps the client away from lost machines, even if it has never contacted the successor.
+    fn with_metadata(&self) -> LogChannel {
+        InterceptedService::new(
+            self.channel.clone(),
+            LogMetadata { known: Arc::clone(&self.known), log: None, at_least: self.known.of_policy },
+        )
+    }
+
+    /// A reader claims only the logs that it knows, so that it learns of the others from `LOG_ENDED`.
+    fn for_reading(&self) -> LogChannel {
+        InterceptedService::new(self.channel.clone(), LogMetadata { known: Arc::clone(&self.known), log: self.log, at_least: 0 })
+    }
+
+    /// Returns the node's address.
+    #[must_use]
+    pub fn endpoint(&self) -> &str {
+        &self.endpoint
+    }
+
+    /// Returns the `Ingest` client, for collectors.
+    #[must_use]
+    pub fn ingest_api(&self) -> IngestClient<LogChannel> {
+        IngestClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
+    #[must_use]
+    pub fn ingest(&self) -> IngestClient<Channel> {
+        IngestClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// Returns the `Audit` client, for auditors.
+    #[must_use]
+    pub fn audit_api(&self) -> AuditClient<LogChannel> {
+        AuditClient::new(self.for_reading()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
+    #[must_use]
+    pub fn audit(&self) -> AuditClient<Channel> {
+        AuditClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// Returns the `Control` client, for operators.
+    #[must_use]
+    pub fn control_api(&self) -> ControlClient<LogChannel> {
+        ControlClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
+    #[must_use]
+    pub fn control(&self) -> ControlClient<Channel> {
+        ControlClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// Returns the `Payloads` client.
+    #[must_use]
+    pub fn payloads_api(&self) -> PayloadsClient<LogChannel> {
+        PayloadsClient::new(self.with_metadata()).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `payloads_api`")]
+    #[must_use]
+    pub fn payloads(&self) -> PayloadsClient<Channel> {
+        PayloadsClient::new(self.channel.clone()).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// Returns the `Browse` client, for unverified queries.
+    #[must_use]
+    pub fn browse_api(&self) -> BrowseClient<LogChannel> {
+        BrowseClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+
+    /// Returns the `Logs` client.
+    #[must_use]
+    pub fn logs_api(&self) -> LogsClient<LogChannel> {
+        LogsClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+    }
+}

@@ -1,0 +1,134 @@
+//! Discovers successor logs, and selects the log to read.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use proofline_proto::{Reason, v1};
+use tokio::{task::JoinSet, time::Instant};
+use tonic::{Code, Response, Status};
+
+use super::{Client, Link, with_timeout};
+use crate::connection::{fault::Fault, known_logs::KnownLogs, refusal::Refusal, retry::CallError};
+
+/// How long a survey waits for the other nodes after the first response.
+const SURVEY_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Returns the cached list of logs, without making a request.
+    #[must_use]
+    pub fn known_logs(&self) -> Arc<KnownLogs> {
+        self.ledger.logs.get()
+    }
+
+    /// Returns the number of the newest log that the client knows.
+    #[must_use]
+    pub fn newest_log(&self) -> u32 {
+        self.known_logs().newest()
+    }
+
+    pub(crate) fn recall_logs(&self, copy: &std::path::Path) {
+        self.ledger.logs.merge_file(copy);
+    }
+
+    /// Fetches the list of logs from one node, and from all nodes if it differs from the cache. Sign for [`KnownLogs::newest_origin`] of
+    /// the result.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn learn_logs(&self) -> Result<Arc<KnownLogs>, CallError> {
+        let answer = self.of_newest_log().call(list).await?;
+        if !self.ledger.logs.refresh(&answer) {
+            self.survey(answer.logs.last().map(|log| log.origin.as_str())).await;
+        }
+        Ok(self.known_logs())
+    }
+
+    /// Returns a client whose `Audit` calls read one log, even after it has ended. It tries the nodes, then the servers that the profile
+    /// names for that log.
+    #[must_use]
+    pub fn of_log(&self, log: u32) -> Self {
+        self.selecting(Some(log))
+    }
+
+    /// Returns a client that reads whichever log is the newest, as a new client does.
+    #[must_use]
+    pub fn of_newest_log(&self) -> Self {
+        self.selecting(None)
+    }
+
+    /// Returns the log that [`Self::of_log`] selected.
+    #[must_use]
+    pub fn selected_log(&self) -> Option<u32> {
+        self.link().log
+    }
+
+    fn selecting(&self, log: Option<u32>) -> Self {
+        if log == self.selected_log() {
+            return self.clone();
+        }
+        let (nodes, current) = if self.is_pinned { (&self.links, &self.current) } else { (&self.ledger.nodes, &self.ledger.current) };
+        let servers = log.filter(|_| !self.is_pinned).and_then(|log| self.ledger.servers.get(&log));
+        let links = nodes.iter().chain(servers.into_iter().flatten()).enumerate().map(|(place, link)| link.at(place, log)).collect();
+        let current = if servers.is_some() { Arc::new(AtomicUsize::new(current.load(Ordering::Relaxed))) } else { Arc::clone(current) };
+        Self { links, current, ..self.clone() }
+    }
+
+    /// Updates the known logs from a refusal. `newest` is the newest log that the client knew when it sent the request.
+    ///
+    /// `LOG_ENDED` stays final only if the client already knew the successor. Otherwise it becomes a node-specific fault, so that the
+    /// request is retried: with new metadata, or on a node that does not invent successors.
+    pub(crate) async fn follow(&self, newest: u32, fault: Fault) -> Fault {
+        let Fault::Refused(refusal) = &fault else { return fault };
+        match refusal.reason {
+            Reason::LogEnded => {
+                let successor = refusal.values.get("successor").map_or("", String::as_str);
+                if !self.known_logs().has(successor) {
+                    self.survey(Some(successor)).await;
+                }
+                if self.newest_log() != newest || !self.known_logs().has(successor) {
+                    return Fault::Refused(Refusal { code: Code::Unavailable, ..refusal.clone() });
+                }
+            }
+            Reason::LogNotHere if !self.known_logs().is_settled() => self.survey(None).await,
+            _ => (),
+        }
+        fault
+    }
+
+    /// Fetches the list of logs from every node of the profile, and tallies the responses. Stops early once a majority confirms the log
+    /// `expected_origin`.
+    async fn survey(&self, expected_origin: Option<&str>) {
+        let requested_at = Instant::now();
+        let mut surveyed = self.ledger.surveyed.lock().await;
+        let is_clear = |logs: &KnownLogs| logs.is_settled() && expected_origin.is_none_or(|origin| logs.has(origin));
+        if surveyed.is_some_and(|began| began > requested_at) || is_clear(&self.known_logs()) {
+            return;
+        }
+        let (began, nodes) = (Instant::now(), self.ledger.nodes.len());
+        let mut requests: JoinSet<_> = self.ledger.nodes.iter().map(|link| with_timeout(self.retry.attempt, list(link.clone()))).collect();
+        let (mut responses, mut until) = (Vec::new(), began + self.retry.attempt);
+        while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
+            let Ok(Ok(answer)) = answered else { continue };
+            responses.push(answer.into_inner());
+            until = until.min(Instant::now() + SURVEY_GRACE_PERIOD);
+            if is_clear(&self.known_logs().weigh(&responses, nodes)) {
+                break;
+            }
+        }
+        self.ledger.logs.learn(&responses, nodes);
+        *surveyed = Some(began);
+    }
+}
+
+/// A node of the first release has one log, and no `Logs` service.
+async fn list(link: Link) -> Result<Response<v1::ListLogsResponse>, Status> {
+    match link.logs_api().list_logs(v1::ListLogsRequest {}).await {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(v1::ListLogsResponse::default())),
+        answer => answer,
+    }
+}

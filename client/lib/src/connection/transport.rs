@@ -1,0 +1,234 @@
+//! Connections to nodes: TLS 1.3 with a client certificate, or plaintext within this machine.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
+use thiserror::Error;
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tonic::transport::Channel;
+use tower::service_fn;
+
+use crate::connection::{
+    coalescing::CoalescingStream,
+    profile::{ChannelKind, Endpoint, TlsFiles},
+};
+
+const ALPN: &[u8] = b"h2";
+/// Connect timeouts: the initial one (less if an endpoint's share of the call's timeout is less), the minimum, and the maximum.
+const CONNECT_TIMEOUT_INITIAL: Duration = Duration::from_millis(900);
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3);
+/// A dead connection is dropped after the keep-alive interval plus its timeout. gRPC allows no pings less than 10 s apart.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Enough for a window of full batches without waiting for the receiver.
+const STREAM_WINDOW_BYTES: u32 = 8 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+
+/// An error loading the TLS files.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// A file cannot be read, or has no PEM section of the expected kind.
+    #[error("cannot read {path}: {source}")]
+    Pem {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: rustls_pki_types::pem::Error,
+    },
+    /// The TLS library rejects a file's content.
+    #[error("cannot use {path}: {source}")]
+    Refused {
+        /// The file.
+        path: PathBuf,
+        /// The library's error.
+        source: rustls::Error,
+    },
+    /// An `https://` endpoint has no TLS files.
+    #[error("endpoint {0} needs certificate files")]
+    Missing(String),
+}
+
+/// An error connecting to a node.
+#[derive(Debug, Error)]
+enum ConnectError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("{0} is not a loopback address, and the endpoint has no TLS")]
+    PlaintextBeyondLoopback(String),
+    #[error("{0:?} is not a host name")]
+    Host(String),
+    #[error("not connected within {} ms", .0.as_millis())]
+    TimedOut(Duration),
+}
+
+/// An adaptive connect timeout. It starts short, so that a hanging node costs little while others respond, and doubles after each timeout,
+/// so that a distant or loaded node is still reached.
+#[derive(Debug)]
+struct ConnectTimeout {
+    first: Duration,
+    /// Number of consecutive timeouts.
+    consecutive_timeouts: AtomicU32,
+}
+
+impl ConnectTimeout {
+    /// `share` is one endpoint's share of the call's timeout.
+    fn new(share: Duration) -> Self {
+        Self { first: share.clamp(CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_INITIAL), consecutive_timeouts: AtomicU32::new(0) }
+    }
+
+    fn current(&self) -> Duration {
+        let doubled = 1_u32.checked_shl(self.consecutive_timeouts.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+        self.first.saturating_mul(doubled).min(CONNECT_TIMEOUT_MAX)
+    }
+
+    async fn wait<T>(&self, connecting: impl Future<Output = Result<T, ConnectError>>) -> Result<T, ConnectError> {
+        let within = self.current();
+        match tokio::time::timeout(within, connecting).await {
+            Ok(connected) => {
+                if connected.is_ok() {
+                    self.consecutive_timeouts.store(0, Ordering::Relaxed);
+                }
+                connected
+            }
+            Err(_) => {
+                self.consecutive_timeouts.fetch_add(1, Ordering::Relaxed);
+                Err(ConnectError::TimedOut(within))
+            }
+        }
+    }
+}
+
+/// Returns a channel to a node. It connects on first use, and reconnects after a failure. `share` is this endpoint's share of a call's
+/// timeout if all endpoints hang.
+///
+/// # Errors
+/// [`TlsError`] when the files cannot be used as they are now.
+pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Duration) -> Result<Channel, TlsError> {
+    // The scheme is `http` for tonic in either case: the connector below does TLS itself.
+    let authority = endpoint.uri().authority().map(ToString::to_string).unwrap_or_default();
+    let uri = Uri::builder().scheme("http").authority(authority).path_and_query("/").build().unwrap_or_default();
+    let settings = tonic::transport::Endpoint::from(uri)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    let connect_timeout = Arc::new(ConnectTimeout::new(share));
+    match (endpoint.channel(), tls) {
+        (ChannelKind::Plaintext, _) => Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
+            let connect_timeout = Arc::clone(&connect_timeout);
+            async move { connect_timeout.wait(connect_plaintext(uri)).await }
+        }))),
+        (ChannelKind::Tls, None) => Err(TlsError::Missing(endpoint.to_string())),
+        (ChannelKind::Tls, Some(files)) => {
+            client_config(files)?;
+            let files = files.clone();
+            Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
+                let (connect_timeout, files) = (Arc::clone(&connect_timeout), files.clone());
+                async move { connect_timeout.wait(connect_tls(uri, files)).await }
+            })))
+        }
+    }
+}
+
+async fn connect_plaintext(uri: Uri) -> Result<TokioIo<CoalescingStream<TcpStream>>, ConnectError> {
+    let stream = connect_tcp(&uri).await?;
+    if !stream.peer_addr()?.ip().is_loopback() {
+        return Err(ConnectError::PlaintextBeyondLoopback(uri.to_string()));
+    }
+    Ok(TokioIo::new(CoalescingStream(stream)))
+}
+
+async fn connect_tls(uri: Uri, files: TlsFiles) -> Result<TokioIo<CoalescingStream<TlsStream<TcpStream>>>, ConnectError> {
+    let host = host_of(&uri)?;
+    let server = ServerName::try_from(host.clone()).map_err(|_| ConnectError::Host(host))?;
+    let connector = TlsConnector::from(Arc::new(client_config(&files)?));
+    Ok(TokioIo::new(CoalescingStream(connector.connect(server, connect_tcp(&uri).await?).await?)))
+}
+
+async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
+    let addresses = lookup_host((host_of(uri)?, uri.port_u16().unwrap_or_default())).await?;
+    let stream = TcpStream::connect(addresses.collect::<Vec<_>>().as_slice()).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+fn host_of(uri: &Uri) -> Result<String, ConnectError> {
+    let host = uri.host().ok_or_else(|| ConnectError::Host(uri.to_string()))?;
+    Ok(host.trim_start_matches('[').trim_end_matches(']').to_owned())
+}
+
+fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
+    let refused = |path: &Path| {
+        let path = path.to_owned();
+        move |source| TlsError::Refused { path, source }
+    };
+    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem { path: files.key.clone(), source })?;
+    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_protocol_versions(&[&TLS13])
+        .map_err(refused(&files.certificate))?
+        .with_root_certificates(roots(&files.roots)?)
+        .with_client_auth_cert(certificates(&files.certificate)?, key)
+        .map_err(refused(&files.certificate))?;
+    // A resumed session would outlive a certificate that was replaced.
+    config.resumption = Resumption::disabled();
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    Ok(config)
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|source| TlsError::Pem { path: path.to_owned(), source })
+}
+
+pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
+    let mut store = RootCertStore::empty();
+    for certificate in certificates(path)? {
+        store.add(certificate).map_err(|source| TlsError::Refused { path: path.to_owned(), source })?;
+    }
+    Ok(store)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn within(connect_timeout: &ConnectTimeout, ms: u64) -> bool {
+        let connecting = async {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            Ok(())
+        };
+        connect_timeout.wait(connecting).await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_waited_for_longer_each_time_it_did_not_connect() {
+        let connect_timeout = ConnectTimeout::new(Duration::from_secs(10));
+        assert!(!within(&connect_timeout, 2_500).await, "0.9 s are too short");
+        assert!(!within(&connect_timeout, 2_500).await, "so are 1.8 s");
+        assert!(within(&connect_timeout, 2_500).await, "3 s are not");
+        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_INITIAL, "and then it is as at first");
+        for _ in 0..40 {
+            assert!(!within(&connect_timeout, 60_000).await);
+        }
+        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_MAX);
+        let refused = connect_timeout.wait(async { Err::<(), _>(ConnectError::Host(String::new())) }).await;
+        let shares = [Duration::ZERO, Duration::from_millis(700), Duration::MAX];
+        assert_eq!(shares.map(|share| ConnectTimeout::new(share).current()), [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]);
+        assert!(refused.is_err() && connect_timeout.current() == CONNECT_TIMEOUT_MAX, "a refusal says nothing about how long it takes");
+    }
+}

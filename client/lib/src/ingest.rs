@@ -1,0 +1,27 @@
+//! Appending events and requesting verdicts. A [`Collector`] signs batches, journals them, and retries them idempotently.
+
+pub(crate) mod append_error;
+pub(crate) mod approval;
+pub(crate) mod collector;
+pub(crate) mod journal;
+pub(crate) mod lane;
+pub(crate) mod lane_events;
+pub(crate) mod payload;
+pub(crate) mod proposal;
+pub(crate) mod proposer;
+pub(crate) mod source;
+pub(crate) mod truncation;
+
+pub use append_error::AppendError;
+pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant};
+pub use journal::{JournalError, SourceOffset};
+pub use lane::{
+    BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError, LaneName, LaneSigner, Sequence,
+    VolatileLane,
+};
+pub use lane_events::{LaneCursor, LaneEventReader};
+pub use payload::{PayloadError, PayloadRead, commit_to};
+pub use proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError};
+pub use proposer::{Permit, Proposer};
+pub use source::{SourceEvent, SourceKey};
+pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};

@@ -1,0 +1,38 @@
+//! Long-polls the approval state of a collector's own intents.
+
+use std::time::Duration;
+
+use proofline_proto::v1::{self, ApprovalState};
+
+use crate::connection::{
+    client::{Client, Link},
+    retry::{CallError, RetryPolicy},
+};
+
+/// The longest time that a node holds the request.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+/// Time allowed for transit, in addition to the wait.
+const TRANSIT_MARGIN: Duration = Duration::from_secs(3);
+
+impl Client {
+    /// Waits until one of a collector's own approval requests is resolved, and returns the state of each, in order. After `wait`, at most
+    /// 20 seconds, all of them may still be pending.
+    ///
+    /// # Errors
+    /// [`CallError`]. A node of the first release returns UNIMPLEMENTED: the only way to learn the state then is to propose again.
+    pub async fn await_approvals(&self, collector_id: &str, intents: &[u64], wait: Duration) -> Result<Vec<ApprovalState>, CallError> {
+        let wait = wait.min(WAIT_MAX);
+        let request = v1::AwaitApprovalsRequest {
+            collector_id: collector_id.to_owned(),
+            intent_indexes: intents.to_vec(),
+            wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+        };
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.ingest_api().await_approvals(request).await }
+        };
+        let within = wait + TRANSIT_MARGIN;
+        let answer = self.quiet().with_retry(RetryPolicy { within, attempt: within }).call(call).await?;
+        Ok(answer.states().collect())
+    }
+}

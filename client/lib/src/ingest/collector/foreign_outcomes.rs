@@ -1,0 +1,84 @@
+//! Keeps two copies of a journal from each reporting on the same intent.
+//!
+//! Until one of two clones is found stale, both may use a lane for proposals. Each opening shows whether the other has appended since, and
+//! fences it, so the list of its outcomes is complete.
+
+use std::collections::HashMap;
+
+use proofline_proto::v1::{self, OutcomeStatus, event::Body};
+use prost::Message as _;
+
+use super::{Collector, ownership::Ownership};
+use crate::{
+    connection::retry::CallError,
+    ingest::{
+        append_error::AppendError,
+        journal::Purpose,
+        lane::ChainPosition,
+        lane_events::{LaneCursor, LaneEventReader},
+    },
+};
+
+/// Returns whether an outcome adds nothing to the one logged for the same intent. Only a caller's own report after UNKNOWN or CANCELLED
+/// adds something.
+#[must_use]
+pub fn is_outcome_redundant(status: OutcomeStatus, logged: OutcomeStatus) -> bool {
+    is_placeholder(status) || !is_placeholder(logged)
+}
+
+/// Returns whether a status is one that the collector reports when no caller does.
+pub(super) fn is_placeholder(status: OutcomeStatus) -> bool {
+    matches!(status, OutcomeStatus::Unknown | OutcomeStatus::Cancelled)
+}
+
+impl Collector {
+    /// Drops pending outcomes that the lane already has. `log` is the journal's log before the lane was `opened`.
+    pub(super) async fn drop_foreign_outcomes(&mut self, log: u32, opened: &ChainPosition) -> Result<(), AppendError> {
+        let state = self.journal.state();
+        let acknowledged = state.acknowledged().unwrap_or(LaneCursor::START.batch);
+        let owes = state.allowed().next().is_some() || state.waiting_count() > 0;
+        if !matches!(self.ownership, Ownership::Granted(_)) || !owes || opened.last() <= acknowledged {
+            return Ok(());
+        }
+        let logged = self.logged_outcomes(LaneCursor { log, batch: acknowledged }, opened).await?;
+        let (state, mut redundant) = (self.journal.state(), Vec::new());
+        for (submission, allowed) in state.allowed() {
+            match v1::Event::decode(allowed.event.clone()).ok().and_then(|intent| logged.get(&intent.event_id)) {
+                Some(status) if is_placeholder(*status) && self.permitted.contains(&submission) => {
+                    self.given_up_elsewhere.insert(submission);
+                }
+                Some(_) => redundant.push(submission),
+                None => {}
+            }
+        }
+        for (submission, waiting) in state.waiting().filter(|(_, waiting)| matches!(waiting.purpose, Purpose::Resolve(_))) {
+            let event = waiting.batch.events.first().and_then(|event| v1::Event::decode(event.clone()).ok());
+            if let Some(Body::ActionOutcome(outcome)) = event.and_then(|event| event.body)
+                && logged.get(&outcome.intent_event_id).is_some_and(|logged| is_outcome_redundant(outcome.status(), *logged))
+            {
+                redundant.push(submission);
+            }
+        }
+        Ok(redundant.into_iter().try_for_each(|submission| self.journal.superseded(submission))?)
+    }
+
+    /// Returns the status of the last outcome of each intent after `cursor`.
+    async fn logged_outcomes(&self, cursor: LaneCursor, opened: &ChainPosition) -> Result<HashMap<Vec<u8>, OutcomeStatus>, CallError> {
+        let (mut reader, mut logged) = (LaneEventReader::new(&self.client, self.signer.name(), cursor), HashMap::new());
+        let read = async {
+            while let Some(page) = reader.next_page_until(opened.last()).await? {
+                logged.extend(page.into_iter().map(|event| (event.intent_event_id.clone(), event.status())));
+            }
+            Ok(())
+        };
+        match read.await {
+            Err(error) if !LaneEventReader::is_unlistable(&error) => return Err(error),
+            // A duplicate outcome is better than none.
+            Err(error) => {
+                tracing::warn!(%error, lane = %self.signer.name(), "another process used the lane, and may have reported the same outcomes")
+            }
+            Ok(()) => {}
+        }
+        Ok(logged)
+    }
+}

@@ -1,0 +1,234 @@
+//! Proposals on one lane: an intent alone in its batch, its verdict, and the outcome of an allowed action.
+//!
+//! Invariant: every allowed intent gets one outcome, from the caller or else from the collector. CANCELLED means that no caller received
+//! the verdict; UNKNOWN, that a caller received it and never reported.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use proofline_proto::v1::{self, event::Body};
+use prost::Message as _;
+use tokio::time::Instant;
+
+use super::{ChainState, Collector, DraftBatch, delivery::check_receipt, foreign_outcomes::is_placeholder};
+use crate::{
+    connection::{client::Link, retry::CallError},
+    ingest::{
+        append_error::AppendError,
+        journal::{Purpose, Submission},
+        lane::EVENT_BYTES_MAX,
+        proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError, observed_now},
+        truncation::truncate_event,
+    },
+};
+
+/// How long to wait for a node's verdict before also sending the request to the next node.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+
+/// An action that may run, once. Pass its outcome to [`Collector::report`]. Otherwise the outcome is UNKNOWN once the collector is closed
+/// or reopened.
+#[derive(Debug)]
+#[must_use = "an action that was allowed needs an outcome"]
+pub struct AllowedAction {
+    pub(crate) submission: Submission,
+    /// The verdict.
+    pub decided: ProposalDecision,
+}
+
+impl Collector {
+    /// Proposes an action, and returns the ledger's verdict. A lane handles one proposal at a time; [`crate::Proposer`] runs many
+    /// concurrently, and waits for approvals.
+    ///
+    /// After a second without a response, the same bytes are also sent to another node. If the proposal times out or is cancelled, the next
+    /// call finds out whether the ledger has it, and reports CANCELLED if it was allowed.
+    ///
+    /// # Errors
+    /// [`ProposeError`]: the action must not run.
+    pub async fn propose(&mut self, proposal: &Proposal) -> Result<ProposalResult<AllowedAction>, ProposeError> {
+        self.propose_until(proposal, Instant::now() + proposal.within).await
+    }
+
+    pub(crate) async fn propose_until(
+        &mut self,
+        proposal: &Proposal,
+        until: Instant,
+    ) -> Result<ProposalResult<AllowedAction>, ProposeError> {
+        let event = proposal.event();
+        let bytes = event.encoded_len();
+        if bytes > EVENT_BYTES_MAX {
+            return Err(AppendError::EventTooLarge { place: 0, bytes }.into());
+        }
+        let asking = tokio::time::timeout_at(until, self.request_verdict(&event, until));
+        let (submission, receipt) = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
+        let verdict = receipt.events.first().cloned().unwrap_or_default();
+        let (index, lane) = (receipt.first_index, self.signer.name().lane);
+        let decided = ProposalDecision { index, lane, event_id: event.event_id, receipt: verdict };
+        if decided.receipt.verdict() == v1::Verdict::Allow {
+            // The caller gets the verdict only after this is written.
+            let told_until = unix_s().saturating_add(proposal.outcome_timeout.as_secs());
+            self.journal.acknowledged_to_caller(submission, receipt, told_until).map_err(AppendError::from)?;
+            self.permitted.insert(submission);
+        } else {
+            self.journal.acknowledged(submission, receipt).map_err(AppendError::from)?;
+        }
+        Ok(ProposalResult::of(decided, |decided| AllowedAction { submission, decided }))
+    }
+
+    /// Signs an intent after all pending batches, so that rules see what preceded it, and requests its verdict.
+    async fn request_verdict(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+        loop {
+            self.flush_and_open().await?;
+            match self.request_verdict_once(event, until).await {
+                // The ended log did not accept it, so retry in the successor.
+                Err(error) if self.is_log_ended_error(&error) => (),
+                answered => return answered,
+            }
+        }
+    }
+
+    async fn request_verdict_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+        // The verdict is not returned until the intent is on disk, so the sync and the request can run concurrently.
+        let submission = self.write_signed(DraftBatch::alone(event, Purpose::Propose))?;
+        let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
+        let request = v1::ProposeRequest { batch: Some(batch.clone()) };
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.ingest_api().propose(request).await }
+        };
+        let within = until.saturating_duration_since(Instant::now());
+        let (answer, synced): (Result<_, CallError>, _) =
+            tokio::join!(self.client.call_hedged(within, HEDGE_DELAY, call), self.journal.sync());
+        synced?;
+        let receipt = receipt_of(answer.map_err(|error| self.handle_send_error(error))?);
+        check_receipt(&batch, &receipt)?;
+        self.check_log(&receipt)?;
+        Ok((submission, receipt))
+    }
+
+    /// Reports the outcome of an allowed action, [truncated](crate::truncate_event) if necessary. On return, it is in the log.
+    ///
+    /// # Errors
+    /// [`AppendError`]. Anything already in the journal is retried by the next call or the next process.
+    pub async fn report(&mut self, allowed: AllowedAction, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
+        self.record_outcome(allowed.submission, &outcome).await?;
+        self.flush().await.map(drop)
+    }
+
+    /// Reports on an intent that another process proposed on this lane ([`Proposal::reported_elsewhere`]), by the id of its event.
+    ///
+    /// # Errors
+    /// [`ProposeError::NotAllowed`], or that of [`Self::report`].
+    pub async fn report_on(&mut self, intent_event_id: &[u8], outcome: v1::ActionOutcome) -> Result<(), ProposeError> {
+        let is_it = |event: &[u8]| v1::Event::decode(event).is_ok_and(|event| event.event_id == intent_event_id);
+        let known = self.journal.state().allowed().find(|(_, allowed)| is_it(&allowed.event)).map(|(submission, _)| submission);
+        let submission = known.ok_or(ProposeError::NotAllowed)?;
+        self.permitted.insert(submission);
+        self.record_outcome(submission, &outcome).await?;
+        Ok(self.flush().await.map(drop)?)
+    }
+
+    /// Returns whether another process is to report on an intent of this lane, and its deadline has not passed.
+    pub(crate) fn awaits_a_report(&self) -> bool {
+        let now = unix_s();
+        self.journal.state().allowed().any(|(_, allowed)| allowed.told_until_unix_s > now)
+    }
+
+    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this process now reports on them.
+    pub(crate) fn adopt_intents(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
+        let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
+        let open: Vec<_> = open.filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?))).collect();
+        self.permitted.extend(open.iter().map(|(submission, _)| *submission));
+        open
+    }
+
+    /// Signs the outcome of an intent, once. On return, it is on disk and will be sent.
+    pub(crate) async fn record_outcome(&mut self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<(), AppendError> {
+        // The outcome can be queued after in-flight batches at once, even while no node responds.
+        if self.pipeline.is_some() || !self.is_under_way() {
+            self.flush_and_open().await?;
+        }
+        if self.given_up_elsewhere.remove(&submission) && is_placeholder(outcome.status()) {
+            self.journal.superseded(submission)?;
+        }
+        if let Some(draft) = self.outcome(submission, outcome.clone()) {
+            self.sign(draft).await?;
+        }
+        self.permitted.remove(&submission);
+        Ok(())
+    }
+
+    /// Sends the pending batches, and reports on abandoned intents. Takes the lane back if another process opened it.
+    pub(crate) async fn settle(&mut self) -> Result<(), AppendError> {
+        self.take_back().await?;
+        self.flush().await.map(drop)
+    }
+
+    pub(crate) async fn take_back(&mut self) -> Result<(), AppendError> {
+        if matches!(self.chain, ChainState::TakenOver(_)) {
+            self.recover().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the next intent can be signed at once.
+    pub(crate) fn is_ready(&self) -> bool {
+        matches!(self.chain, ChainState::Open(_)) && !self.has_backlog() && !self.is_outdated()
+    }
+
+    /// Returns whether any batch or outcome is still to be delivered.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.waiting() > 0 || self.migration.is_some() || self.first_abandoned().is_some()
+    }
+
+    /// Returns whether an intent is pending whose caller gave up.
+    pub(super) fn has_abandoned_proposal(&self) -> bool {
+        self.journal.state().waiting().any(|(_, waiting)| waiting.purpose == Purpose::Propose)
+    }
+
+    async fn flush_and_open(&mut self) -> Result<(), AppendError> {
+        self.flush_all().await?;
+        self.ready().await.map(drop)
+    }
+
+    /// Returns the outcome of the first intent that was allowed and abandoned.
+    pub(super) fn missing_outcome(&self) -> Option<DraftBatch> {
+        let (submission, status) = self.first_abandoned()?;
+        self.outcome(submission, v1::ActionOutcome { status: status.into(), ..Default::default() })
+    }
+
+    fn first_abandoned(&self) -> Option<(Submission, v1::OutcomeStatus)> {
+        let mut abandoned = self.journal.state().allowed().filter(|(submission, _)| !self.permitted.contains(submission));
+        let is_over = |told_until: u64| told_until <= unix_s();
+        let (submission, allowed) = abandoned.find(|(_, allowed)| is_over(allowed.told_until_unix_s))?;
+        let was_told = allowed.told_until_unix_s > 0;
+        Some((submission, if was_told { v1::OutcomeStatus::Unknown } else { v1::OutcomeStatus::Cancelled }))
+    }
+
+    /// Builds the outcome event for an intent, or returns `None` if it already has one.
+    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome) -> Option<DraftBatch> {
+        let intent = v1::Event::decode(self.journal.state().allowed_at(submission)?.event.clone()).ok()?;
+        Some(DraftBatch::alone(&outcome_event(intent, outcome), Purpose::Resolve(submission)))
+    }
+}
+
+/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated rather than refused.
+pub(super) fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome) -> v1::Event {
+    let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
+    truncate_event(observed_now(v1::Event { body: Some(body), payloads: Vec::new(), ..intent }))
+}
+
+pub(crate) fn unix_s() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
+}
+
+/// Converts the response into the receipt that an append of the same batch would get.
+fn receipt_of(answer: v1::ProposeResponse) -> v1::AppendResponse {
+    let event = v1::EventReceipt {
+        verdict: answer.verdict,
+        session_position: answer.session_position,
+        rejection: answer.rejection,
+        findings: answer.findings,
+        action_digest: answer.action_digest,
+        field: answer.field,
+    };
+    v1::AppendResponse { epoch: answer.epoch, sequence: answer.sequence, first_index: answer.index, events: vec![event] }
+}

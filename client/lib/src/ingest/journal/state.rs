@@ -1,0 +1,279 @@
+//! The journal's in-memory state: the fold of its records.
+
+use std::collections::BTreeMap;
+
+use proofline_proto::v1;
+use prost::Message as _;
+
+use super::{
+    sources::{self, SourceIndex},
+    steps::{
+        BatchRecord, CommitPosition, EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OpenIntent, Purpose, ReceiptRecord, Record,
+        SnapshotRecord, SourceOffset, Step, Submission,
+    },
+};
+use crate::ingest::{
+    lane::{Epoch, LaneName, Sequence},
+    source::SourceKey,
+};
+
+/// Whether the signature of a pending batch is still usable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchStatus {
+    /// The ledger may accept it, or already has: it is retried unchanged.
+    Signed,
+    /// The ledger has not accepted it and never will: its events are signed again.
+    Orphaned,
+}
+
+/// A batch without a receipt.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PendingBatch {
+    pub(crate) batch: v1::Batch,
+    pub(crate) sources: Vec<SourceKey>,
+    pub(crate) purpose: Purpose,
+    pub(crate) status: BatchStatus,
+    /// For an intent: the boot id when it was signed.
+    pub(crate) boot: Vec<u8>,
+}
+
+/// The fold of all records.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct JournalState {
+    founded: Option<LaneName>,
+    /// Origin of the log that the pending batches were signed for; `None` is the first log.
+    successor: Option<String>,
+    /// The newest epoch that this journal knows of.
+    epoch: Epoch,
+    /// The newest batch that the ledger gave a receipt for.
+    acknowledged: Option<(Epoch, Sequence)>,
+    next_submission: u64,
+    waiting: BTreeMap<Submission, PendingBatch>,
+    allowed: BTreeMap<Submission, OpenIntent>,
+    sources: SourceIndex,
+    read: SourceOffset,
+}
+
+impl JournalState {
+    pub(crate) fn founded(&self) -> Option<&LaneName> {
+        self.founded.as_ref()
+    }
+
+    pub(crate) fn successor(&self) -> Option<&str> {
+        self.successor.as_deref()
+    }
+
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    pub(crate) fn acknowledged(&self) -> Option<(Epoch, Sequence)> {
+        self.acknowledged
+    }
+
+    pub(crate) fn next_submission(&self) -> Submission {
+        Submission(self.next_submission)
+    }
+
+    /// The batches without a receipt, in the order in which they were first signed.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (Submission, &PendingBatch)> {
+        self.waiting.iter().map(|(submission, waiting)| (*submission, waiting))
+    }
+
+    pub(crate) fn first_waiting(&self) -> Option<(Submission, &PendingBatch)> {
+        self.waiting().next()
+    }
+
+    pub(crate) fn waiting_at(&self, submission: Submission) -> Option<&PendingBatch> {
+        self.waiting.get(&submission)
+    }
+
+    /// The intents that were allowed and have no outcome yet.
+    pub(crate) fn allowed(&self) -> impl Iterator<Item = (Submission, &OpenIntent)> {
+        self.allowed.iter().map(|(submission, allowed)| (*submission, allowed))
+    }
+
+    pub(crate) fn allowed_at(&self, submission: Submission) -> Option<&OpenIntent> {
+        self.allowed.get(&submission)
+    }
+
+    /// The offset reached in an ordered source.
+    pub(crate) fn read(&self) -> SourceOffset {
+        self.read
+    }
+
+    pub(crate) fn waiting_count(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(crate) fn knows(&self, source: &SourceKey) -> bool {
+        self.sources.contains(source)
+    }
+
+    pub(crate) fn source_count(&self) -> usize {
+        self.sources.len()
+    }
+
+    /// Checks that every intent that may still need an outcome decodes: the outcome is built from it.
+    pub(crate) fn check_intents(&self) -> Result<(), &'static str> {
+        let proposed =
+            self.waiting.values().filter(|pending| pending.purpose == Purpose::Propose).flat_map(|pending| &pending.batch.events);
+        let mut intents = self.allowed.values().map(|allowed| &allowed.event).chain(proposed);
+        if intents.all(|event| v1::Event::decode(event.clone()).is_ok()) { Ok(()) } else { Err("an intent cannot be decoded") }
+    }
+
+    /// Applies the next record.
+    pub(crate) fn apply(&mut self, record: Record) -> Result<(), &'static str> {
+        match (record.step.ok_or("a record is empty")?, &self.founded) {
+            (Step::Founded(it), None) => self.founded = Some(it.into()),
+            (Step::Founded(_), Some(_)) => return Err("it has two header records"),
+            (_, None) => return Err("it does not begin with a header record"),
+            (Step::Opened(it), Some(_)) => self.open(it)?,
+            (Step::Signed(it), Some(_)) => self.sign(it)?,
+            (Step::Acknowledged(it), Some(_)) => self.acknowledge(it)?,
+            (Step::Orphaned(it), Some(_)) => self.orphan(Submission(it.submission))?,
+            (Step::Kept(it), Some(_)) => self.keep(it)?,
+            (Step::Moved(it), Some(_)) => self.move_on(it)?,
+            (Step::Superseded(it), Some(_)) => self.supersede(Submission(it.submission))?,
+        }
+        Ok(())
+    }
+
+    fn acknowledge(&mut self, record: ReceiptRecord) -> Result<(), &'static str> {
+        let pending = self.waiting.remove(&Submission(record.submission)).ok_or("a receipt refers to a batch that is not pending")?;
+        self.acknowledged = self.acknowledged.max(Some((Epoch(pending.batch.epoch), Sequence(pending.batch.sequence))));
+        let last_index = record.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
+        let receipt = record.receipt.unwrap_or_default();
+        let is_allowed = receipt.events.first().is_some_and(|event| event.verdict() == v1::Verdict::Allow);
+        if let Some(event) = pending.batch.events.first().filter(|_| is_allowed && pending.purpose == Purpose::Propose) {
+            let allowed = OpenIntent { submission: record.submission, event: event.clone(), told_until_unix_s: record.told_until_unix_s };
+            self.allowed.insert(Submission(record.submission), allowed);
+        }
+        if let Purpose::Read(position) = pending.purpose {
+            self.read = SourceOffset { position, last_index };
+        }
+        let place = LanePosition { epoch: pending.batch.epoch, sequence: pending.batch.sequence };
+        self.sources.add(&pending.sources, Some(CommitPosition { place, last_index: last_index.unwrap_or_default() }));
+        self.forget_rejected(&pending.sources, &receipt);
+        Ok(())
+    }
+
+    /// Forgets the sources of rejected events, so that rereading sends them again, perhaps by then within the collector's scope. If some
+    /// events have no source, the rejected ones cannot be identified.
+    fn forget_rejected(&mut self, sources: &[SourceKey], receipt: &v1::AppendResponse) {
+        if sources.len() != receipt.events.len() {
+            return;
+        }
+        for (source, _) in sources.iter().zip(&receipt.events).filter(|(_, event)| event.rejection != 0) {
+            self.sources.remove(source);
+        }
+    }
+
+    fn move_on(&mut self, record: MigrationRecord) -> Result<(), &'static str> {
+        if self.waiting.values().any(|waiting| waiting.status == BatchStatus::Signed) {
+            return Err("a batch of an earlier log is not settled");
+        }
+        self.sources.forget_lost(&record);
+        let head = Some((Epoch(record.head.epoch), Sequence(record.head.sequence)));
+        if self.acknowledged > head {
+            (self.acknowledged, self.read.last_index) = (head, None);
+        }
+        (self.successor, self.epoch) = (record.successor, Epoch(0));
+        Ok(())
+    }
+
+    fn open(&mut self, record: EpochRecord) -> Result<(), &'static str> {
+        if Epoch(record.epoch) <= self.epoch {
+            return Err("epochs do not increase");
+        }
+        self.epoch = Epoch(record.epoch);
+        Ok(())
+    }
+
+    fn sign(&mut self, record: BatchRecord) -> Result<(), &'static str> {
+        let (submission, purpose) = (Submission(record.submission), record.purpose());
+        let batch = record.batch.ok_or("a signed batch is missing")?;
+        match self.waiting.get(&submission) {
+            Some(waiting) if waiting.status == BatchStatus::Signed => return Err("a batch is signed twice"),
+            Some(_) => {}
+            None if record.submission == self.next_submission => self.next_submission += 1,
+            None => return Err("a batch is numbered out of order"),
+        }
+        let sources = sources::parse(&record.sources)?;
+        self.sources.add(&sources, None);
+        match purpose {
+            Purpose::Resolve(intent) => drop(self.allowed.remove(&intent)),
+            Purpose::Read(position) => self.read = SourceOffset { position, last_index: None },
+            Purpose::Record | Purpose::Propose => {}
+        }
+        self.waiting.insert(submission, PendingBatch { batch, sources, purpose, status: BatchStatus::Signed, boot: record.boot });
+        Ok(())
+    }
+
+    fn orphan(&mut self, submission: Submission) -> Result<(), &'static str> {
+        let waiting = self.waiting.get_mut(&submission).ok_or("an orphaned batch is not pending")?;
+        if waiting.batch.events.is_empty() || waiting.purpose == Purpose::Propose {
+            // A closing batch has nothing to sign again, and the caller of a proposal has given up.
+            self.waiting.remove(&submission);
+        } else {
+            waiting.status = BatchStatus::Orphaned;
+        }
+        Ok(())
+    }
+
+    fn supersede(&mut self, submission: Submission) -> Result<(), &'static str> {
+        if self.waiting.get(&submission).is_some_and(|waiting| waiting.status == BatchStatus::Signed) {
+            return Err("a batch is dropped that the ledger may have");
+        }
+        self.waiting.remove(&submission);
+        self.allowed.remove(&submission);
+        Ok(())
+    }
+
+    fn keep(&mut self, record: SnapshotRecord) -> Result<(), &'static str> {
+        self.sources.keep(&record)?;
+        self.next_submission = self.next_submission.max(record.next_submission);
+        self.allowed.extend(record.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
+        self.read = record.read.unwrap_or(self.read);
+        if let Some(LanePosition { epoch, sequence }) = record.acknowledged {
+            self.acknowledged = Some((Epoch(epoch), Sequence(sequence)));
+        }
+        Ok(())
+    }
+
+    /// Returns records whose fold is this state.
+    pub(crate) fn snapshot(&self) -> Vec<Record> {
+        let mut steps: Vec<Step> = self.founded.iter().map(|lane| Step::Founded(HeaderRecord::of(lane))).collect();
+        if self.successor.is_some() {
+            steps.push(Step::Moved(MigrationRecord { successor: self.successor.clone(), ..MigrationRecord::default() }));
+        }
+        if self.epoch > Epoch(0) {
+            steps.push(Step::Opened(EpochRecord { epoch: self.epoch.0 }));
+        }
+        steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
+        for allowed in self.allowed.values() {
+            steps.push(Step::Kept(SnapshotRecord { allowed: vec![allowed.clone()], ..SnapshotRecord::default() }));
+        }
+        for (submission, waiting) in &self.waiting {
+            // Lets the numbering jump to this batch.
+            steps.push(Step::Kept(SnapshotRecord { next_submission: submission.0, ..SnapshotRecord::default() }));
+            let signed = BatchRecord::new(*submission, waiting.batch.clone(), &waiting.sources, waiting.purpose);
+            steps.push(Step::Signed(BatchRecord { boot: waiting.boot.clone(), ..signed }));
+            if waiting.status == BatchStatus::Orphaned {
+                steps.push(Step::Orphaned(super::steps::OrphanRecord { submission: submission.0 }));
+            }
+        }
+        let acknowledged = self.acknowledged.map(|(epoch, sequence)| LanePosition { epoch: epoch.0, sequence: sequence.0 });
+        let read = Some(self.read).filter(|read| read.position > 0);
+        steps.push(Step::Kept(SnapshotRecord { next_submission: self.next_submission, acknowledged, read, ..SnapshotRecord::default() }));
+        steps.into_iter().map(|step| Record { step: Some(step) }).collect()
+    }
+
+    /// Returns the approximate size of the journal after compaction.
+    pub(crate) fn bytes_min(&self) -> u64 {
+        let sources = self.sources.bytes();
+        let waiting: usize = self.waiting.values().map(|waiting| waiting.batch.encoded_len()).sum();
+        let allowed: usize = self.allowed.values().map(|allowed| allowed.event.len()).sum();
+        u64::try_from(sources.saturating_add(waiting).saturating_add(allowed)).unwrap_or(u64::MAX)
+    }
+}

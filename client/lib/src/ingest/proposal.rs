@@ -1,0 +1,188 @@
+//! Proposals (authorization requests sent before an action) and the ledger's verdicts on them.
+//!
+//! Invariant: only [`ProposalResult::Allowed`] carries the handle for reporting an outcome. This module makes no requests.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use proofline_proto::v1::{self, event::Body};
+use sha2::{Digest as _, Sha256};
+use thiserror::Error;
+
+use crate::ingest::{append_error::AppendError, payload::commit_to};
+
+/// Name under which an event commits to the arguments of a call.
+const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
+/// The ledger's size limit for a payload.
+const PAYLOAD_BYTES_MAX: usize = 1 << 20;
+/// Default timeout of a proposal: longer than an election.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An error that left a proposal without a verdict. In every case, the action must not run.
+#[derive(Debug, Error)]
+pub enum ProposeError {
+    /// The event is not an action intent. Nothing was sent.
+    #[error("only an event with an action_intent can be proposed")]
+    NotAnIntent,
+    /// The random number generator failed to produce a salt. Nothing was sent.
+    #[error("the system has no random numbers: {0}")]
+    NoRandomness(getrandom::Error),
+    /// Every lane is waiting for the ledger, or is in use by another process. Nothing was sent.
+    #[error("no lane was free within {} ms", .0.as_millis())]
+    NoLaneFree(Duration),
+    /// The proposal timed out. If the ledger later allows the action, the outcome CANCELLED is reported.
+    #[error("no verdict within {} ms", .0.as_millis())]
+    Late(Duration),
+    /// No intent with this id waits for an outcome here.
+    #[error("no action with this id waits for an outcome: it was reported already, or its time is over and the outcome is UNKNOWN")]
+    NotAllowed,
+    /// The ledger refused the batch, or could not be reached, or the journal failed.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+}
+
+impl ProposeError {
+    /// Returns whether a retry of the same proposal may get a verdict without intervention.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::NoLaneFree(_) | Self::Late(_) => true,
+            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed => false,
+            Self::Append(error) => error.is_retryable(),
+        }
+    }
+}
+
+/// An action that an agent wants to take. It may be proposed repeatedly: each attempt is a separate event.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    event: v1::Event,
+    pub(crate) arguments: Option<Arguments>,
+    pub(crate) within: Duration,
+    pub(crate) approval_timeout: Duration,
+    pub(crate) outcome_timeout: Duration,
+}
+
+/// The content and salt of a commitment.
+#[derive(Clone, Debug)]
+pub(crate) struct Arguments {
+    pub(crate) digest: Vec<u8>,
+    pub(crate) salt: [u8; 32],
+    pub(crate) text: String,
+}
+
+impl Proposal {
+    /// Creates a proposal from an intent event. Its id and observation time are set when it is proposed.
+    ///
+    /// # Errors
+    /// [`ProposeError::NotAnIntent`].
+    pub fn new(event: v1::Event) -> Result<Self, ProposeError> {
+        if !matches!(event.body, Some(Body::ActionIntent(_))) {
+            return Err(ProposeError::NotAnIntent);
+        }
+        Ok(Self { event, arguments: None, within: DEFAULT_TIMEOUT, approval_timeout: Duration::ZERO, outcome_timeout: Duration::ZERO })
+    }
+
+    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. While an approval is pending, the ledger
+    /// stores the text as a payload for the approver to read. That needs a text of at most 1 MiB, and an initiator, who may have it erased.
+    ///
+    /// # Errors
+    /// [`ProposeError::NoRandomness`].
+    pub fn with_arguments(mut self, text: &str) -> Result<Self, ProposeError> {
+        if let Some(Body::ActionIntent(intent)) = &mut self.event.body {
+            intent.action_digest = Sha256::digest(text).to_vec();
+        }
+        let initiator = self.event.attribution.as_ref().and_then(|by| by.initiator.as_ref());
+        if text.len() <= PAYLOAD_BYTES_MAX && initiator.is_some_and(|initiator| !initiator.subject.is_empty()) {
+            let mut salt = [0; 32];
+            getrandom::fill(&mut salt).map_err(ProposeError::NoRandomness)?;
+            let commitment = commit_to(ARGUMENTS, "application/json", &salt, text.as_bytes());
+            self.arguments = Some(Arguments { digest: commitment.digest.clone(), salt, text: text.to_owned() });
+            self.event.payloads.retain(|known| known.name != ARGUMENTS);
+            self.event.payloads.push(commitment);
+        }
+        Ok(self)
+    }
+
+    /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more than one second.
+    #[must_use]
+    pub fn within(self, within: Duration) -> Self {
+        Self { within, ..self }
+    }
+
+    /// Sets how long to wait for a required approval, after which the action is proposed again. Only a [`crate::Proposer`] waits.
+    #[must_use]
+    pub fn waiting_for_approval(self, timeout: Duration) -> Self {
+        Self { approval_timeout: timeout, ..self }
+    }
+
+    /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this timeout the outcome is UNKNOWN.
+    #[must_use]
+    pub fn reported_elsewhere(self, within: Duration) -> Self {
+        Self { outcome_timeout: within, ..self }
+    }
+
+    /// Returns the event for a new attempt.
+    pub(crate) fn event(&self) -> v1::Event {
+        observed_now(self.event.clone())
+    }
+}
+
+/// The ledger's verdict on a proposal. **Only `Allowed` lets the action run.** `P` is the handle for reporting its outcome.
+#[derive(Debug)]
+#[must_use = "an action that was allowed needs an outcome, any other must not go on"]
+pub enum ProposalResult<P> {
+    /// The action may run, once.
+    Allowed(P),
+    /// A rule forbids it, or the session, the agent or something else that the event names is contained.
+    Denied(ProposalDecision),
+    /// This exact action needs an approval. Propose it again afterwards.
+    ApprovalNeeded(ProposalDecision),
+    /// The person must authenticate again. Propose the action again afterwards.
+    StepUpNeeded(ProposalDecision),
+    /// The event is malformed, outside the collector's scope, or inconsistent with its session: a caller error.
+    Rejected(ProposalDecision),
+}
+
+/// A decision, and its position in the log.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ProposalDecision {
+    /// The entry of the intent.
+    pub index: u64,
+    /// The lane that it was proposed on.
+    pub lane: u32,
+    /// Id of the intent's event.
+    pub event_id: Vec<u8>,
+    /// Verdict and findings, or why the event was rejected.
+    pub receipt: v1::EventReceipt,
+}
+
+impl<P> ProposalResult<P> {
+    /// Classifies a decision. An unspecified verdict does not allow the action.
+    pub(crate) fn of(decided: ProposalDecision, allow: impl FnOnce(ProposalDecision) -> P) -> Self {
+        match decided.receipt.verdict() {
+            _ if decided.receipt.rejection != 0 => Self::Rejected(decided),
+            v1::Verdict::Allow => Self::Allowed(allow(decided)),
+            v1::Verdict::Deny => Self::Denied(decided),
+            v1::Verdict::RequireApproval => Self::ApprovalNeeded(decided),
+            v1::Verdict::StepUp => Self::StepUpNeeded(decided),
+            v1::Verdict::Unspecified => Self::Rejected(decided),
+        }
+    }
+
+    pub(crate) fn map<Q>(self, allow: impl FnOnce(P) -> Q) -> ProposalResult<Q> {
+        match self {
+            Self::Allowed(permit) => ProposalResult::Allowed(allow(permit)),
+            Self::Denied(decided) => ProposalResult::Denied(decided),
+            Self::ApprovalNeeded(decided) => ProposalResult::ApprovalNeeded(decided),
+            Self::StepUpNeeded(decided) => ProposalResult::StepUpNeeded(decided),
+            Self::Rejected(decided) => ProposalResult::Rejected(decided),
+        }
+    }
+}
+
+/// Gives an event a new id and the current observation time.
+pub(crate) fn observed_now(event: v1::Event) -> v1::Event {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let observed_unix_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+    v1::Event { event_id: uuid::Uuid::now_v7().as_bytes().to_vec(), observed_unix_ns, ..event }
+}

@@ -1,0 +1,469 @@
+//! Runs many proposals concurrently.
+//!
+//! It holds a pool of one collector's lanes, each with its own journal in a directory. A lane handles one proposal at a time, and returns
+//! to the pool once that is resolved, even long after the caller gave up. Invariant: an allowed intent gets its outcome on the same lane,
+//! and the intent is on disk before anything else is signed there.
+
+use std::{
+    collections::VecDeque,
+    path::Path,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use proofline_proto::v1::{self, ApprovalState, OutcomeStatus};
+use tokio::{
+    runtime::Handle,
+    sync::{MappedMutexGuard, MutexGuard, Semaphore, oneshot, watch},
+    task::JoinSet,
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    connection::{
+        client::Client,
+        retry::{CallError, RetryPolicy},
+    },
+    ingest::{
+        append_error::AppendError,
+        collector::{Collector, unix_s},
+        journal::{JournalError, Submission},
+        lane::{LANES, LaneSigner},
+        proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError},
+    },
+};
+
+/// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome while no node responds.
+const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(6), attempt: Duration::from_secs(2) };
+/// Timeout for uploading a call's arguments before the caller learns that it needs an approval.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1);
+/// Backoff between delivery retries, and between repeated proposals when a node cannot report approval states.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// Requests verdicts on actions before they run, using several lanes of one collector. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Proposer(Arc<LanePool>);
+
+#[derive(Debug)]
+struct LanePool {
+    client: Client,
+    collector_id: String,
+    all: Vec<Arc<Lane>>,
+    free: Mutex<VecDeque<Arc<Lane>>>,
+    /// One permit for each free lane.
+    available: Semaphore,
+}
+
+/// One lane, until it is closed.
+#[derive(Debug)]
+struct Lane {
+    collector: tokio::sync::Mutex<Option<Collector>>,
+    /// Outcomes that were reported and are not in the log yet.
+    waiting_outcomes: AtomicU64,
+}
+
+/// Receives the result of the first attempt to deliver an outcome.
+type FirstAttemptSender = oneshot::Sender<Result<(), AppendError>>;
+
+/// A lane leased for one proposal. It returns to the pool on drop.
+struct LaneLease {
+    lane: Arc<Lane>,
+    pool: Arc<LanePool>,
+}
+
+/// Permission to run an action once and report its outcome. If it is dropped without a report, the outcome is UNKNOWN.
+#[derive(Debug)]
+#[must_use = "an action that was allowed needs an outcome"]
+pub struct Permit {
+    lane: Arc<Lane>,
+    submission: Submission,
+    decided: ProposalDecision,
+    /// The status to report on drop.
+    status_on_drop: Option<OutcomeStatus>,
+}
+
+impl Proposer {
+    /// Acquires up to `lanes` free lanes of a collector, from the highest down. Each has a journal in `directory`, and belongs to one
+    /// process at a time. Lane 0 is reserved for appends. Any backlog that earlier processes left on a free lane is delivered.
+    ///
+    /// Must be called within a Tokio runtime.
+    ///
+    /// # Errors
+    /// [`ProposeError::NoLaneFree`], or that of a journal.
+    pub fn open(client: &Client, signer: &LaneSigner, directory: &Path, lanes: usize) -> Result<Self, ProposeError> {
+        Self::take(client, signer, directory, lanes, |collector| {
+            // Another process is to report, and needs the lane for it.
+            (!collector.awaits_a_report()).then(|| (collector, Vec::new()))
+        })
+        .map(|(proposer, _)| proposer)
+    }
+
+    /// Like [`Self::open`], for the only process that uses `directory`: it resumes the intents that it had yet to report on
+    /// ([`Proposal::reported_elsewhere`]) when it ended. Returns these intents with their permits.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn resume(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+    ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
+        Self::take(client, signer, directory, lanes, |mut collector| {
+            let left = collector.adopt_intents(unix_s());
+            Some((collector, left))
+        })
+    }
+
+    /// As [`Self::resume`], for a process that must first make sure that `directory` is no stale copy: no lane is opened until
+    /// `is_granted` is true. It also returns the intents whose time for a report is over, since the caller may have stored their outcomes.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn resume_once_granted(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+        is_granted: &watch::Receiver<bool>,
+    ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
+        Self::take(client, signer, directory, lanes, |mut collector| {
+            let left = collector.adopt_intents(0);
+            Some((collector.once_granted(is_granted.clone()), left))
+        })
+    }
+
+    /// Opens lanes. `adopt` returns a lane with the intents that this process is to report on, or `None` to leave it alone.
+    fn take(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+        adopt: impl Fn(Collector) -> Option<(Collector, Vec<(Submission, v1::Event)>)>,
+    ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
+        let client = client.with_retry(RETRY);
+        let (mut idle, mut owing, mut permits) = (Vec::new(), Vec::new(), Vec::new());
+        for number in (1..LANES).rev() {
+            let path = directory.join(format!("lane-{number}"));
+            let has_enough = idle.len() + owing.len() >= lanes;
+            if has_enough && !path.is_dir() {
+                continue;
+            }
+            let collector = match Collector::open(client.clone(), signer.on_lane(number), &path) {
+                Ok(collector) => collector,
+                Err(JournalError::InUse { .. }) => continue,
+                Err(error) => return Err(AppendError::from(error).into()),
+            };
+            let Some((collector, left)) = adopt(collector) else { continue };
+            let owes = collector.has_backlog();
+            if has_enough && left.is_empty() && !owes {
+                continue;
+            }
+            let outcomes = collector.backlog().unacknowledged.len() as u64;
+            let lane = Lane::of(collector);
+            permits.extend(left.into_iter().map(|(submission, event)| {
+                let permit = Permit::resumed(Arc::clone(&lane), number, submission, &event);
+                (event, permit)
+            }));
+            if owes { owing.push((lane, outcomes)) } else { idle.push(lane) }
+        }
+        let all: Vec<_> = idle.iter().chain(owing.iter().map(|(lane, _)| lane)).cloned().collect();
+        if all.is_empty() {
+            return Err(ProposeError::NoLaneFree(Duration::ZERO));
+        }
+        let collector_id = signer.name().collector_id.clone();
+        let lanes = Arc::new(LanePool { client, collector_id, all, free: Mutex::default(), available: Semaphore::new(0) });
+        for lane in idle {
+            drop(LaneLease { lane, pool: Arc::clone(&lanes) });
+        }
+        for (lane, outcomes) in owing {
+            LaneLease { lane, pool: Arc::clone(&lanes) }.settle(outcomes);
+        }
+        Ok((Self(lanes), permits))
+    }
+
+    /// Proposes an action, and returns the ledger's verdict. If an approval is required, waits for it up to the proposal's approval
+    /// timeout.
+    ///
+    /// # Errors
+    /// [`ProposeError`]: the action must not run. The proposal is resolved in the background.
+    pub async fn propose(&self, proposal: &Proposal) -> Result<ProposalResult<Permit>, ProposeError> {
+        let approval_deadline = Instant::now() + proposal.approval_timeout;
+        let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF_MIN);
+        loop {
+            // A separate task, so that a caller that cancels leaves nothing half done.
+            let asking = tokio::spawn(propose_on_free_lane(Arc::clone(&self.0), proposal.clone(), until));
+            let proposed = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
+            let ProposalResult::ApprovalNeeded(decided) = &proposed else {
+                return Ok(proposed.map(|permit| permit.handed_to_caller(proposal)));
+            };
+            if !self.0.wait_for_approval(decided, proposal, approval_deadline, &mut backoff).await {
+                return Ok(proposed);
+            }
+            // An approval is valid once, so the attempt that consumes it gets all the remaining time.
+            until = approval_deadline.max(Instant::now() + proposal.within);
+        }
+    }
+
+    /// Returns how many outcomes were reported and are not in the log yet.
+    #[must_use]
+    pub fn waiting_outcomes(&self) -> u64 {
+        self.0.all.iter().map(|lane| lane.waiting_outcomes.load(Ordering::SeqCst)).sum()
+    }
+
+    /// Closes every lane cleanly, once its in-flight batches are in the log. Allowed intents without an outcome get UNKNOWN.
+    ///
+    /// # Errors
+    /// [`AppendError`], from the first lane that could not be closed: its journal keeps the backlog for the next process.
+    pub async fn close(self) -> Result<(), AppendError> {
+        let mut closing = JoinSet::new();
+        for lane in self.0.all.iter().map(Arc::clone) {
+            closing.spawn(async move {
+                let collector = lane.collector.lock().await.take();
+                match collector {
+                    Some(collector) => collector.close().await.map(drop),
+                    None => Ok(()),
+                }
+            });
+        }
+        let mut ended = Ok(());
+        while let Some(closed) = closing.join_next().await {
+            ended = ended.and(closed.unwrap_or(Err(AppendError::NotOpen)));
+        }
+        ended
+    }
+}
+
+/// Proposes on the next free lane.
+async fn propose_on_free_lane(lanes: Arc<LanePool>, proposal: Proposal, until: Instant) -> Result<ProposalResult<Permit>, ProposeError> {
+    let none_free = |_| ProposeError::NoLaneFree(proposal.within);
+    let turn = timeout_at(until, lanes.lease()).await.map_err(none_free)??;
+    let answered = match timeout_at(until, turn.lane.collector()).await.map_err(none_free)? {
+        Ok(mut collector) => collector.propose_until(&proposal, until).await,
+        Err(error) => Err(error.into()),
+    };
+    match answered {
+        Ok(proposed) => Ok(proposed.map(|allowed| Permit {
+            lane: Arc::clone(&turn.lane),
+            submission: allowed.submission,
+            decided: allowed.decided,
+            status_on_drop: Some(OutcomeStatus::Cancelled),
+        })),
+        Err(error) => {
+            turn.settle(0);
+            Err(error)
+        }
+    }
+}
+
+impl LanePool {
+    async fn lease(self: &Arc<Self>) -> Result<LaneLease, AppendError> {
+        self.available.acquire().await.map_err(|_| AppendError::NotOpen)?.forget();
+        let lane = self.next_free().ok_or(AppendError::NotOpen)?;
+        Ok(LaneLease { lane, pool: Arc::clone(self) })
+    }
+
+    /// Prefers a lane that can sign at once: opening another costs a request.
+    fn next_free(&self) -> Option<Arc<Lane>> {
+        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let ready = free.iter().position(|lane| lane.is_ready()).unwrap_or_default();
+        free.remove(ready)
+    }
+
+    /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether to propose again.
+    async fn wait_for_approval(&self, decided: &ProposalDecision, proposal: &Proposal, until: Instant, backoff: &mut Duration) -> bool {
+        if decided.receipt.action_digest.is_empty() {
+            // An action without known arguments, or in a session without an initiator, cannot be approved.
+            return false;
+        }
+        let mut are_kept = false;
+        loop {
+            are_kept = are_kept || self.upload_arguments(decided.index, proposal).await;
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return false;
+            }
+            match self.client.await_approvals(&self.collector_id, &[decided.index], left).await {
+                Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => return true,
+                Ok(_) | Err(CallError::GaveUp { .. }) => {}
+                // A node of the first release.
+                Err(CallError::Refused(_)) => {
+                    tokio::time::sleep(left.min(*backoff)).await;
+                    *backoff = (*backoff * 2).min(BACKOFF_MAX);
+                    return true;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the upload succeeded or failed permanently: arguments without an initiator are not stored, and the store may be
+    /// full.
+    async fn upload_arguments(&self, index: u64, proposal: &Proposal) -> bool {
+        let Some(arguments) = &proposal.arguments else { return true };
+        let request = v1::PutPayloadRequest {
+            collector_id: self.collector_id.clone(),
+            index,
+            digest: arguments.digest.clone(),
+            salt: arguments.salt.to_vec(),
+            content: arguments.text.clone().into_bytes(),
+        };
+        let client = self.client.with_retry(RetryPolicy { within: UPLOAD_TIMEOUT, attempt: UPLOAD_TIMEOUT });
+        match client.put_payload(request).await {
+            Ok(_) => true,
+            Err(error) => {
+                tracing::debug!(index, %error, "cannot upload the arguments of a call that needs approval");
+                !error.is_retryable()
+            }
+        }
+    }
+}
+
+impl LaneLease {
+    /// Returns the lane to the pool once its backlog is delivered. `outcomes` counts the outcomes in it from an earlier process.
+    fn settle(self, outcomes: u64) {
+        self.lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
+        tokio::spawn(async move {
+            if self.lane.flush_with_retry(None, None).await {
+                self.lane.waiting_outcomes.fetch_sub(outcomes, Ordering::SeqCst);
+            }
+            drop(self);
+        });
+    }
+}
+
+impl Drop for LaneLease {
+    fn drop(&mut self) {
+        self.pool.free.lock().unwrap_or_else(PoisonError::into_inner).push_back(Arc::clone(&self.lane));
+        self.pool.available.add_permits(1);
+    }
+}
+
+impl Lane {
+    fn of(collector: Collector) -> Arc<Self> {
+        Arc::new(Self { collector: tokio::sync::Mutex::new(Some(collector)), waiting_outcomes: AtomicU64::new(0) })
+    }
+
+    fn is_ready(&self) -> bool {
+        self.collector.try_lock().is_ok_and(|collector| collector.as_ref().is_some_and(Collector::is_ready))
+    }
+
+    async fn collector(&self) -> Result<MappedMutexGuard<'_, Collector>, AppendError> {
+        let mut collector = MutexGuard::try_map(self.collector.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)?;
+        collector.repair_failed_journal()?;
+        Ok(collector)
+    }
+
+    /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
+    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), first_attempt: Option<FirstAttemptSender>) {
+        self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
+        let lane = Arc::clone(self);
+        runtime.spawn(async move {
+            if lane.flush_with_retry(Some(outcome), first_attempt).await {
+                lane.waiting_outcomes.fetch_sub(1, Ordering::SeqCst);
+            }
+        });
+    }
+
+    /// Retries until the outcome and all pending batches are in the log. Sends the result of the first attempt to the caller. Returns false
+    /// if it leaves a backlog for the next process.
+    async fn flush_with_retry(
+        &self,
+        mut outcome: Option<(Submission, v1::ActionOutcome)>,
+        mut first_attempt: Option<FirstAttemptSender>,
+    ) -> bool {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let tried = self.try_flush(&mut outcome).await;
+            let is_paid = tried.is_ok();
+            let is_over = match &tried {
+                Ok(()) => true,
+                Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
+                    tracing::warn!(%error, "cannot write a lane's journal; retrying");
+                    // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
+                    backoff = BACKOFF_MIN;
+                    false
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot deliver a lane's backlog");
+                    // The next process delivers what is in the journal.
+                    matches!(error, AppendError::Journal(_) | AppendError::NotOpen)
+                }
+            };
+            if let Some(first_attempt) = first_attempt.take() {
+                // The caller may have stopped waiting.
+                drop(first_attempt.send(tried));
+            }
+            if is_over {
+                return is_paid;
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    async fn try_flush(&self, outcome: &mut Option<(Submission, v1::ActionOutcome)>) -> Result<(), AppendError> {
+        if let Some((intent, of)) = outcome {
+            let mut collector = self.collector().await?;
+            collector.take_back().await?;
+            collector.record_outcome(*intent, of).await?;
+            *outcome = None;
+        }
+        // The lock is released in between, so that other tasks can write their outcomes to disk.
+        self.collector().await?.settle().await
+    }
+}
+
+impl Permit {
+    /// Returns the verdict and its position in the log.
+    #[must_use]
+    pub fn decided(&self) -> &ProposalDecision {
+        &self.decided
+    }
+
+    /// Reports the action's outcome; `intent_event_id` is filled in. On return, it is in the log, and affects the verdicts on later
+    /// proposals. It is delivered even if the caller stops waiting.
+    ///
+    /// # Errors
+    /// [`AppendError`]. Delivery is retried for as long as the proposer is open.
+    pub async fn report(mut self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
+        self.status_on_drop = None;
+        let (tell, first_attempt) = oneshot::channel();
+        self.lane.deliver(&Handle::current(), (self.submission, outcome), Some(tell));
+        first_attempt.await.unwrap_or(Err(AppendError::NotOpen))
+    }
+
+    /// As [`Self::report`], without waiting. [`Proposer::waiting_outcomes`] counts the outcome until the log has it.
+    ///
+    /// Must be called within a Tokio runtime.
+    pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
+        self.status_on_drop = None;
+        self.lane.deliver(&Handle::current(), (self.submission, outcome), None);
+    }
+
+    /// The permit of an intent that was allowed before this process began. Its entry is not known any more.
+    fn resumed(lane: Arc<Lane>, number: u32, submission: Submission, event: &v1::Event) -> Self {
+        let receipt = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
+        let decided = ProposalDecision { index: 0, lane: number, event_id: event.event_id.clone(), receipt };
+        Self { lane, submission, decided, status_on_drop: None }
+    }
+
+    /// Marks that the caller has received the verdict.
+    fn handed_to_caller(mut self, proposal: &Proposal) -> Self {
+        self.status_on_drop = proposal.outcome_timeout.is_zero().then_some(OutcomeStatus::Unknown);
+        self
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let Some(status) = self.status_on_drop else { return };
+        // Without a runtime the process is about to end: then the next one reports it.
+        if let Ok(runtime) = Handle::try_current() {
+            self.lane.deliver(&runtime, (self.submission, v1::ActionOutcome { status: status.into(), ..Default::default() }), None);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The size limits of an event, and how to shorten one that exceeds them.
+//!
+//! The ledger keeps nothing of an oversized event. If no caller can be asked to send less, the event is truncated instead, so that padding
+//! cannot make a report vanish. Every cut is marked inline, which needs no field that older logs lack. Ids are never cut.
+
+use std::{collections::BTreeSet, fmt, sync::LazyLock};
+
+use proofline_proto::v1::{self, event::Body};
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
+
+use crate::ingest::lane::EVENT_BYTES_MAX;
+
+/// Maximum number of values in a repeated field, anywhere in an event.
+const LIST_MAX: usize = 64;
+/// Maximum length of an id. No step cuts a text shorter than this.
+const ID_BYTES_MAX: usize = 256;
+
+/// Tried in order until the event fits. Resources and their tags decide verdicts, so they are cut last. The last step leaves less than
+/// 50 KB of any event with at most 16 payloads.
+const STEPS: [Budget; 6] = [
+    Budget { text_bytes: 4_096, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
+    Budget { text_bytes: 1_024, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
+    Budget { text_bytes: ID_BYTES_MAX, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
+    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: LIST_MAX, resources: LIST_MAX },
+    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: LIST_MAX, resources: 16 },
+    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: 8, resources: 4 },
+];
+
+/// Walking the protobuf descriptor also covers fields that are added later.
+static EVENT: LazyLock<Option<MessageDescriptor>> =
+    LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok()?.get_message_by_name("proofline.v1.Event"));
+
+/// A limit of the ledger that an event exceeds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExceededLimit {
+    /// The encoded event has this many bytes.
+    Bytes(usize),
+    /// A repeated field has too many values.
+    Values {
+        /// Its path in the event, such as `model_call.finish_reasons`.
+        field: String,
+        /// How many it has.
+        count: usize,
+    },
+}
+
+impl fmt::Display for ExceededLimit {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bytes(bytes) => write!(out, "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}"),
+            Self::Values { field, count } => write!(out, "`{field}` has {count} values, and the limit is {LIST_MAX}"),
+        }
+    }
+}
+
+/// Returns the size limit for which the ledger would reject an event.
+#[must_use]
+pub fn exceeded_limit(event: &v1::Event) -> Option<ExceededLimit> {
+    match event.encoded_len() {
+        bytes if bytes > EVENT_BYTES_MAX => Some(ExceededLimit::Bytes(bytes)),
+        _ => long_list(&reflect(event)?).map(|(field, count)| ExceededLimit::Values { field, count }),
+    }
+}
+
+/// Shortens an event until it is within the size limits. One that is within them is returned unchanged.
+///
+/// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`. In a list of resources that value
+/// has the highest classification and environment of those that it replaces, and their tags.
+#[must_use]
+pub fn truncate_event(event: v1::Event) -> v1::Event {
+    if exceeded_limit(&event).is_none() {
+        return event;
+    }
+    let mut shorter = STEPS.iter().filter_map(|budget| budget.apply(event.clone()));
+    shorter.find(|event| event.encoded_len() <= EVENT_BYTES_MAX).unwrap_or(event)
+}
+
+fn reflect(event: &v1::Event) -> Option<DynamicMessage> {
+    DynamicMessage::decode(EVENT.clone()?, event.encode_to_vec().as_slice()).ok()
+}
+
+fn long_list(message: &DynamicMessage) -> Option<(String, usize)> {
+    message.fields().find_map(|(field, value)| {
+        let values = value.as_list().unwrap_or(std::slice::from_ref(value));
+        if values.len() > LIST_MAX {
+            return Some((field.name().to_owned(), values.len()));
+        }
+        let (path, count) = values.iter().filter_map(Value::as_message).find_map(long_list)?;
+        Some((format!("{}.{path}", field.name()), count))
+    })
+}
+
+/// How much of each text and list one step keeps, the mark included.
+struct Budget {
+    text_bytes: usize,
+    values: usize,
+    tags: usize,
+    resources: usize,
+}
+
+impl Budget {
+    fn apply(&self, mut event: v1::Event) -> Option<v1::Event> {
+        self.cut_message_lists(&mut event);
+        let mut message = reflect(&event)?;
+        self.cut_fields(&mut message);
+        message.transcode_to().ok()
+    }
+
+    fn cut_message_lists(&self, event: &mut v1::Event) {
+        if let Some(session) = &mut event.session {
+            cut_list(&mut session.aliases, self.values, |rest| v1::Alias { value: more(&rest), ..Default::default() });
+        }
+        if let Some(attribution) = &mut event.attribution {
+            let hop =
+                |rest: Vec<_>| v1::DelegationHop { proof: v1::HopProof::Asserted.into(), scopes: vec![more(&rest)], ..Default::default() };
+            cut_list(&mut attribution.delegation, self.values, hop);
+        }
+        match &mut event.body {
+            Some(Body::ActionIntent(intent)) => cut_list(&mut intent.resources, self.resources, merge_resources),
+            Some(Body::ActionOutcome(outcome)) => cut_list(&mut outcome.accesses, self.resources, merge_accesses),
+            _ => {}
+        }
+    }
+
+    fn cut_fields(&self, message: &mut DynamicMessage) {
+        for (field, value) in message.fields_mut() {
+            if let Value::List(values) = value
+                && matches!(values.first(), Some(Value::String(_)))
+            {
+                cut_list(values, if field.name() == "tags" { self.tags } else { self.values }, |rest| Value::String(more(&rest)));
+            }
+            self.cut_value(value);
+        }
+    }
+
+    fn cut_value(&self, value: &mut Value) {
+        let mark = |bytes: usize| format!("[cut from {bytes} bytes]");
+        match value {
+            Value::String(text) if text.len() > self.text_bytes => {
+                let mark = mark(text.len());
+                text.truncate(text.floor_char_boundary(self.text_bytes - mark.len()));
+                text.push_str(&mark);
+            }
+            Value::Bytes(bytes) if bytes.len() > self.text_bytes => {
+                let mark = mark(bytes.len());
+                *bytes = [&bytes.slice(..self.text_bytes - mark.len()), mark.as_bytes()].concat().into();
+            }
+            Value::List(values) => values.iter_mut().for_each(|value| self.cut_value(value)),
+            Value::Message(message) => self.cut_fields(message),
+            _ => {}
+        }
+    }
+}
+
+/// Replaces the end of a list that is longer than `max` with one value.
+fn cut_list<T>(list: &mut Vec<T>, max: usize, replacement: impl FnOnce(Vec<T>) -> T) {
+    if list.len() > max {
+        let rest = list.split_off(max - 1);
+        list.push(replacement(rest));
+    }
+}
+
+fn more<T>(rest: &[T]) -> String {
+    format!("[cut: {} more]", rest.len())
+}
+
+fn merge_resources(rest: Vec<v1::Resource>) -> v1::Resource {
+    let mut merged = v1::Resource { uri: more(&rest), ..Default::default() };
+    let mut tags = BTreeSet::new();
+    for resource in rest {
+        merged.classification = merged.classification.max(resource.classification);
+        merged.environment = merged.environment.max(resource.environment);
+        tags.extend(resource.tags);
+    }
+    // Shortest first: if the tags are cut too, padding goes before the names that rules look for.
+    merged.tags = tags.into_iter().collect();
+    merged.tags.sort_by_key(String::len);
+    merged
+}
+
+fn merge_accesses(rest: Vec<v1::DataAccess>) -> v1::DataAccess {
+    // Later verdicts depend on what a session has read, so a read that succeeded must not be lost.
+    let weight =
+        |access: &&v1::DataAccess| (access.status() == v1::OutcomeStatus::Succeeded, access.verb() == v1::ActionVerb::ResourceRead);
+    let (verb, status) = rest.iter().max_by_key(weight).map_or((0, 0), |access| (access.verb, access.status));
+    v1::DataAccess {
+        verb,
+        status,
+        records: rest.iter().fold(0, |sum, access| access.records.saturating_add(sum)),
+        size_bytes: rest.iter().fold(0, |sum, access| access.size_bytes.saturating_add(sum)),
+        document_ids: Vec::new(),
+        resource: Some(merge_resources(rest.into_iter().map(|access| access.resource.unwrap_or_default()).collect())),
+    }
+}
+
+#[cfg(test)]
+mod tests;
