@@ -5,7 +5,7 @@
 //! histories.
 
 mod http;
-mod memory;
+mod store;
 
 use std::{path::Path, time::SystemTime};
 
@@ -19,7 +19,7 @@ use proofline_verifier::{
 use thiserror::Error;
 
 pub use http::serve;
-use memory::{CheckpointStore, StoreGuard};
+use store::{CheckpointStore, StoreGuard};
 
 /// Hashes in the longest consistency proof: RFC 6962 over 2^63 leaves.
 const PROOF_HASHES_MAX: usize = 63;

@@ -11,7 +11,7 @@ mod network;
 mod process;
 mod relay;
 mod tails;
-mod upgrading;
+mod upgrade;
 
 use std::fmt::Write as _;
 

@@ -9,13 +9,13 @@
 mod agreement;
 mod attempt;
 mod collector;
-mod definite;
-mod governing;
-mod reach;
+mod connections;
+mod definite_errors;
+mod identities;
 mod reader;
 mod responder;
 mod shape;
-mod streaming;
+mod stream_collector;
 mod watcher;
 mod witness;
 
@@ -29,13 +29,13 @@ use thiserror::Error;
 use tokio::{sync::watch, task::JoinSet};
 
 pub use agreement::{await_agreement, read_everything};
-pub use definite::{DEFINITE_REFUSALS, PERMANENT_REFUSALS, refusal_of, write_outcome};
-pub use governing::CollectorIdentity;
+pub use definite_errors::{DEFINITE_REFUSALS, PERMANENT_REFUSALS, refusal_of, write_outcome};
+pub use identities::CollectorIdentity;
 pub use shape::WorkloadShape;
 
 use crate::{
     history::{NodeId, Recorder},
-    workload::reach::NodeConnections,
+    workload::connections::NodeConnections,
 };
 
 /// How long workloads may take to end after they were told to.
@@ -109,7 +109,7 @@ impl WorkloadConfig {
     /// # Errors
     /// When files cannot be written.
     pub fn of_plan(plan: &Plan, seed: u64, prefix: &str, shape: WorkloadShape) -> Result<Self, WorkloadError> {
-        let collectors = governing::add_collectors(plan, seed, prefix, &shape)?;
+        let collectors = identities::add_collectors(plan, seed, prefix, &shape)?;
         let operator = |name: &str| (name.to_owned(), plan.operator_key(name));
         let witness_dir = plan.root.join("witnesses");
         let made = std::fs::create_dir_all(&witness_dir);
@@ -204,14 +204,14 @@ pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloa
         families: SessionFamilies::new(&config.prefix),
         stopping,
     };
-    let operators = governing::Operators::load(&config.operators)?;
-    let lanes = governing::register(&stage, &admin, &operators, &config).await?;
+    let operators = identities::Operators::load(&config.operators)?;
+    let lanes = identities::register(&stage, &admin, &operators, &config).await?;
     let mut tasks = JoinSet::new();
     for (place, lane) in lanes.into_iter().enumerate() {
         if place < stage.shape.collectors {
             tasks.spawn(collector::run(stage.clone(), lane));
         } else {
-            tasks.spawn(streaming::run(stage.clone(), lane));
+            tasks.spawn(stream_collector::run(stage.clone(), lane));
         }
     }
     if stage.shape.revokes_every_ms > 0 {

@@ -6,6 +6,7 @@
 
 use proofline_proto::{logs, v1};
 
+use crate::apply_error::ApplyError;
 use crate::commands::access;
 use crate::commands::activation;
 use crate::commands::commitment;
@@ -15,7 +16,6 @@ use crate::commands::outbox;
 use crate::commands::registry;
 use crate::commands::{self, genesis};
 use crate::events::batch;
-use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::{ENTRY_BYTES_MAX, LAST_CHECKPOINT_BYTES_MAX};

@@ -8,7 +8,7 @@ pub(crate) mod containment;
 pub(crate) mod ending;
 pub(crate) mod erasure;
 pub(crate) mod genesis;
-pub(crate) mod holding;
+pub(crate) mod holds;
 pub(crate) mod incidents;
 pub(crate) mod lifecycle;
 pub(crate) mod nonces;
@@ -27,7 +27,7 @@ use v1::entry_core::Body;
 
 use self::owner::Owner;
 use self::spec::{Command as _, CommandContext, CommandSpec, SignerRequirement};
-use crate::halt::ApplyError;
+use crate::apply_error::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::COMMAND_LIFE_MAX_NS;

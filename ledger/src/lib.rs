@@ -7,17 +7,16 @@
 
 mod act;
 mod apply;
-mod carried;
+mod apply_error;
 mod commands;
-mod contents;
 mod endpoint;
 pub mod entry;
 mod entry_keys;
 mod event;
+mod event_buffer;
 mod events;
 mod fact_rows;
 mod frontier;
-mod halt;
 mod hash;
 mod ids;
 mod key;
@@ -26,8 +25,9 @@ mod listener;
 mod lists;
 mod log;
 mod note;
+mod postings;
 mod prepare;
-mod question;
+mod query;
 mod reads;
 mod refusal;
 mod rehearsal;
@@ -50,7 +50,6 @@ mod versions;
 mod writes;
 
 pub use apply::{ApplyOutput, Outcome, note_size};
-pub use carried::{KeyPostings, RecentKeys};
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
 pub use commands::outbox::{SignalRoute, foretell, message_id};
@@ -63,10 +62,11 @@ pub use frontier::Frontier;
 pub use hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
 pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize, UnixNanos};
 pub use lists::ListFilter;
+pub use postings::{KeyPostings, RecentKeys};
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedGroup, PreparedItem, PreparedOpenLane,
 };
-pub use question::QuestionProblem;
+pub use query::QuestionProblem;
 pub use reads::completeness::{
     CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, confirmed_commitment, count_keys, indexed_commitment,
     newest_commitment, next_commitment, reach,

@@ -9,13 +9,13 @@ use proofline_proto::{logs, v1};
 
 pub(crate) use self::encoding::EventEntry;
 use self::encoding::{EntryLayout, Position};
-use crate::carried::KeyPostings;
 use crate::entry::{self, damaged};
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, LogHash, STATE_HEAD_BYTES, TreeHash, facts_digests, state_digest};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::RECENT_ENTRIES_INHERITED;
+use crate::postings::KeyPostings;
 use crate::row::{self, HeadRow};
 use crate::session::{OpenSession, SessionCache, Slot};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};

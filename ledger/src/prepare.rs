@@ -16,7 +16,7 @@ use crate::limits::{
     ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, BATCH_BYTES_MAX, BATCH_EVENTS_MAX, COMMAND_BYTES_MAX, DELIVERY_ERROR_BYTES_MAX,
     LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
-use crate::question::check_question;
+use crate::query::check_question;
 use crate::refusal::Refusal;
 use crate::signed::{self, SignatureCheck};
 

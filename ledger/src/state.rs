@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use proofline_proto::v1;
 
-use crate::carried::KeyPostings;
-use crate::contents::EventBuffer;
+use crate::event_buffer::EventBuffer;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::listener::NoticeSubscriber;
 use crate::log::Log;
+use crate::postings::KeyPostings;
 use crate::rules::RuleSet;
 use crate::session::SessionCache;
 use crate::store::{ChangeRef, Changes, Store};

@@ -4,23 +4,23 @@
 //! almost nothing is copied. The successor is a function of the old entries and the [`LogEnd`], so every node and every replay derives it
 //! independently.
 
+mod chunks;
 mod inheritance;
 mod picked;
 mod sweep;
-mod tally;
 
 use proofline_proto::v1;
 use prost::Message as _;
 use thiserror::Error;
 use v1::entry_core::Body;
 
+pub use self::chunks::ChunkHasher;
 pub use self::inheritance::Inheritance;
 pub use self::sweep::Sweep;
-pub use self::tally::ChunkHasher;
 use crate::apply::note_size;
+use crate::apply_error::ApplyError;
 use crate::commands::{self, ending, registry};
 use crate::entry::damaged;
-use crate::halt::ApplyError;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;

@@ -1,6 +1,6 @@
 //! The write set of one apply: readable before it is committed, and split by entry for the state digest.
 
-mod memory;
+mod cache;
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-pub(crate) use self::memory::RowCache;
+pub(crate) use self::cache::RowCache;
 use crate::hash::Member;
 use crate::key;
 use crate::row;

@@ -12,10 +12,10 @@ mod key;
 mod key_range;
 mod map;
 mod page_entries;
-mod question;
+mod query;
+mod segment;
 mod set_proof;
 mod span;
-mod stretch;
 mod walk;
 mod window;
 
@@ -28,9 +28,9 @@ pub use key::{EntryKey, KEY_ENTRY_CONTEXT, KeyHash, MAP_KEY_CONTEXT, dimension_n
 pub use key_range::RangeError;
 pub use map::{MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError};
 pub use page_entries::{CommitmentError, PageEntryError};
-pub use question::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX};
+pub use query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX};
+pub use segment::LogSegment;
 pub use set_proof::{SetProofError, fold_set};
 pub use span::SpanVerifier;
-pub use stretch::LogSegment;
 pub use walk::{LineageEdge, LineageNode, WalkError};
 pub use window::WindowError;

@@ -4,14 +4,14 @@
 //! reverse or hide the text around it.
 
 mod appendix;
+mod describe;
 mod findings;
+mod graph;
 mod mapping;
-mod picture;
-mod refused;
 mod summary;
 mod text;
 mod timeline;
-mod words;
+mod unverified;
 
 use std::collections::BTreeSet;
 
@@ -22,14 +22,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::completeness::{EntryKeys, LineageQuery};
 use crate::consistency::HeldCheckpoint;
+use crate::coverage::Watch;
 use crate::entry::LogEntry;
 use crate::evidence::verify_with_entries;
 use crate::policy::Policy;
 use crate::report::{EvidenceKind, Integrity, Report};
-use crate::watched::Watch;
 use findings::Findings;
+use graph::LineageGraph;
 use mapping::EntryCounts;
-use picture::LineageGraph;
 use summary::Summary;
 use text::safe;
 use timeline::{DisplayOptions, TimelineRow};
@@ -77,7 +77,7 @@ impl HtmlReport {
 
     /// Adds a section for a file that is not verified, such as an unreadable one.
     pub fn refuse(&mut self, name: &str, report: &Report) {
-        self.articles.push(refused::article(file_name(name), report));
+        self.articles.push(unverified::article(file_name(name), report));
     }
 
     /// Returns the sections without the surrounding page.

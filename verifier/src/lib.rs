@@ -38,9 +38,9 @@ mod consistency;
 mod control;
 mod coordinate;
 mod cose_receipt;
+mod coverage;
 mod entry;
 mod evidence;
-mod following;
 mod hash;
 mod html;
 mod json;
@@ -54,11 +54,11 @@ mod report;
 mod reports;
 mod rfc3339;
 mod signed;
+mod successor_policy;
 mod terminal;
 mod tlog_proof;
 mod tree;
 mod trust;
-mod watched;
 
 pub use canonical::{CanonicalError, decode_canonical};
 pub use checkpoint::{Checkpoint, CheckpointError, cosignature_signed_bytes};
@@ -72,6 +72,7 @@ pub use consistency::{CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, Con
 pub use control::{Control, ControlRules, controls, rule_description, shipped_rules};
 pub use coordinate::{EntryIndex, LeafIndex, SessionPosition, TreeSize};
 pub use cose_receipt::{COSE_RECEIPT_BYTES_MAX, CoseReceipt, CoseReceiptError, ReceiptAlgorithm};
+pub use coverage::{CoverageGap, WATCH_KEY, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession};
 pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionLocation, continued_by};
 pub use evidence::{
     EVIDENCE_FORMAT, InheritedRows, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, checkpoint_in, verify,
@@ -102,4 +103,3 @@ pub use terminal::{escape, escape_json};
 pub use tlog_proof::{TLOG_PROOF_BYTES_MAX, TLOG_PROOF_HEADER, TlogProof, TlogProofError};
 pub use tree::{Frontier, PathRoots, TreeError, TreeHead, fold_path, parse_hash, parse_path, verify_consistency, verify_inclusion};
 pub use trust::{Cosigner, TrustError, VerifiedCheckpoint, verify_cosigned_by};
-pub use watched::{CoverageGap, WATCH_KEY, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession};

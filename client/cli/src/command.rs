@@ -1,6 +1,5 @@
 //! The commands, and their dispatch.
 
-mod absence;
 mod admit;
 mod agent;
 mod append;
@@ -34,7 +33,7 @@ mod payload;
 mod propose;
 mod prove;
 mod purpose;
-mod question;
+mod query;
 mod replay;
 mod review;
 mod role;
@@ -44,6 +43,7 @@ mod session;
 mod session_state;
 mod signing;
 mod status;
+mod suggestion;
 mod summary;
 mod tail;
 mod tool;

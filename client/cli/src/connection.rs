@@ -1,7 +1,7 @@
 //! The profile, the connection and the trust policy that most commands need.
 
-mod answered;
 mod certificate;
+mod last_node;
 
 use std::{
     path::{Path, PathBuf},
@@ -16,9 +16,9 @@ use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escap
 
 use tonic::{Response, Status};
 
-use self::answered::LastNodeCache;
 pub(crate) use self::certificate::{ends_in, renew_certificate_if_due};
-use crate::{arguments::GlobalOptions, exit::UsageError, own};
+use self::last_node::LastNodeCache;
+use crate::{arguments::GlobalOptions, exit::UsageError, identity};
 
 /// Time that a node may lag behind the held checkpoint before that is an error.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,7 +47,7 @@ pub(crate) struct CheckedCheckpoint {
 impl Connection {
     /// Reads the profile. Connections are made on first use.
     pub(crate) fn new(global: &GlobalOptions) -> Result<Self> {
-        let path = global.profile.clone().or_else(own::profile);
+        let path = global.profile.clone().or_else(identity::profile);
         let path =
             &path.ok_or(UsageError("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline join`"))?;
         let profile = Profile::load(path)?;

@@ -7,11 +7,11 @@ use proofline_client::{Collector, LaneName, LaneSigner, Proposer};
 
 use crate::{
     arguments::{CollectorArguments, LaneArguments},
-    asking::read_key,
     connection::Connection,
     exit::UsageError,
     file_name::file_name,
-    own::{NamedKey, ProfileIdentity},
+    identity::{NamedKey, ProfileIdentity},
+    prompt::read_key,
 };
 
 impl CollectorArguments {

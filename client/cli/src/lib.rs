@@ -3,22 +3,22 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
 mod arguments;
-mod asking;
 mod command;
 mod command_file;
 mod connection;
 mod describe;
 mod exit;
 mod file_name;
+mod identity;
 mod input;
 mod json_values;
-mod kept_payload;
 mod lane;
 mod ocsf;
 mod otlp;
 mod output;
-mod own;
+mod payload_record;
 mod progress;
+mod prompt;
 mod usage;
 mod watch;
 

@@ -2,4 +2,4 @@
 //! maps it to events.
 
 pub(crate) mod content;
-pub(crate) mod incoming;
+pub(crate) mod trace_stream;

@@ -4,16 +4,16 @@
 //! signatures, and the result is a [`JoinResponse`]. Invariant: neither file contains a private key or any other secret, and the root keys
 //! never leave the machine that generated them.
 
-mod answer;
 mod authority;
 mod fingerprint;
-mod keeper;
 mod passphrase;
 mod request;
+mod response;
+mod root_store;
 
-pub use answer::{JoinResponse, Member, NodePlacement};
 pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, write_private};
 pub use fingerprint::Fingerprint;
-pub use keeper::{CertificateRenewal, IssuanceRecord, RootStore};
 pub use passphrase::{new_passphrase, passphrase};
 pub use request::{Certificates, JoinRequest, KeyFiles, PublicKeys, RequestedIdentity, Role, SigningRole};
+pub use response::{JoinResponse, Member, NodePlacement};
+pub use root_store::{CertificateRenewal, IssuanceRecord, RootStore};

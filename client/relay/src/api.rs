@@ -18,17 +18,17 @@ use serde_json::json;
 
 use crate::{
     Relay,
-    answer::{ApiError, Durability, ErrorCode, response as answer},
     caller::{Caller, RequestOrigin},
     containment::watch,
     event::{fingerprint, now_s, prepare_event, request_id},
     hooks, mcp,
     metrics::OPEN_METRICS,
     otlp,
-    records::WriteOp,
     report_body::{BODY_BYTES_MAX, ReportBody},
     request::{self, AuthorizationRequest, EventReport, OutcomeReport, read},
+    response::{ApiError, Durability, ErrorCode, response as answer},
     serve::AllowedHosts,
+    store::WriteOp,
     tenant::Tenant,
 };
 

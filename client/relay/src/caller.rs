@@ -8,8 +8,8 @@ use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{ApiError, ErrorCode},
     config::{CallerConfig, subject_error},
+    response::{ApiError, ErrorCode},
 };
 
 /// A shorter token can be guessed.

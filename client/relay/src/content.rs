@@ -4,7 +4,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use proofline_client::{CallError, Client, commit_to};
 use proofline_proto::v1;
 
-use crate::{answer::ApiError, request::Payload};
+use crate::{request::Payload, response::ApiError};
 
 const CONTENT_BYTES_MAX: usize = 1 << 20;
 const PAYLOADS_MAX: usize = 16;

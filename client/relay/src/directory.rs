@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
 use serde::Deserialize;
 
-use crate::{config::TenantConfig, records::RelayStore};
+use crate::{config::TenantConfig, store::RelayStore};
 
 const MIB: u64 = 1 << 20;
 const OWNER_ONLY: u32 = 0o700;

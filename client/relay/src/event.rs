@@ -11,11 +11,11 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{ApiError, ErrorCode},
     caller::Caller,
     config::TenantConfig,
     content::{PayloadUpload, commit},
     request::{AuthorizationRequest, EventReport},
+    response::{ApiError, ErrorCode},
 };
 
 /// The `Correlation::protocol` of events that came through the relay.

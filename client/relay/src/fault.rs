@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use proofline_client::{AppendError, CallError, JournalError, LaneError, Reason};
 
-use crate::answer::{ApiError, ErrorCode};
+use crate::response::{ApiError, ErrorCode};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultCause {

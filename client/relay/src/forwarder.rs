@@ -20,8 +20,8 @@ use crate::{
     event::QueuedEvent,
     fault::{Fault, FaultCause},
     progress::DeliveryProgress,
-    records::{BatchLimit, RelayStore, WriteOp},
     staleness::StalenessCheck,
+    store::{BatchLimit, RelayStore, WriteOp},
 };
 
 /// The contract allows larger batches; these are soon signed.

@@ -10,9 +10,9 @@ use serde::Serialize;
 
 use crate::{
     Relay,
-    answer::response,
     fault::{Fault, FaultCause},
     progress::DeliveryCounters,
+    response::response,
     tenant::Tenant,
 };
 

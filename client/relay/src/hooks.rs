@@ -27,10 +27,10 @@ pub use self::{
 };
 use crate::{
     Relay,
-    answer::{ApiError, AuthorizationResponse, ErrorCode, Verdict, response},
     caller::{Caller, RequestOrigin},
     report_body::{BODY_BYTES_MAX, ReportBody},
     request::{AuthorizationRequest, OutcomeReport, read},
+    response::{ApiError, AuthorizationResponse, ErrorCode, Verdict, response},
     tenant::Tenant,
 };
 

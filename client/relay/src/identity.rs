@@ -1,6 +1,6 @@
 //! Verifies tokens: an agent's workload identity, and a person's step-up sign-in. Tokens are never stored.
 
-mod elsewhere;
+mod identity_team;
 mod keys;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,9 +12,9 @@ use proofline_proto::v1::{self, CredentialKind};
 use serde::Deserialize;
 
 use self::keys::JwksCache;
-use crate::{answer::ApiError, config::IdentityConfig};
+use crate::{config::IdentityConfig, response::ApiError};
 
-pub(crate) use self::elsewhere::IdentityTeamClient;
+pub(crate) use self::identity_team::IdentityTeamClient;
 
 const SPIFFE: &str = "spiffe://";
 

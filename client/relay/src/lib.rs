@@ -7,15 +7,14 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
-mod addresses;
-mod answer;
 mod api;
-mod asking;
+mod authorization;
 mod caller;
 mod config;
 mod containment;
 mod content;
 mod directory;
+mod email_redaction;
 mod event;
 mod fault;
 mod forwarder;
@@ -24,20 +23,21 @@ mod hooks;
 mod identity;
 mod mcp;
 mod metrics;
+mod open_requests;
 mod otlp;
 mod progress;
-mod questions;
-mod records;
 mod recovery;
 mod remote;
 mod report_body;
 mod request;
+mod response;
 mod serve;
+mod session_monitor;
 mod sign_in;
 mod staleness;
+mod store;
 mod telemetry;
 mod tenant;
-mod watching;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

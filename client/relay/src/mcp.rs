@@ -4,11 +4,11 @@
 //! separate process in front of a stdio server. All of them request verdicts as an `McpClient` and track calls in a `CallGate`. Other
 //! messages are forwarded unchanged.
 
-mod events;
-mod external;
+mod agentgateway;
 mod gate;
 mod ledger;
 mod message;
+mod sse;
 mod stdio;
 mod streamable;
 
@@ -23,13 +23,13 @@ use axum::{
 };
 use serde_json::json;
 
-use crate::{Relay, answer::response, caller::RequestOrigin, request::read};
+use crate::{Relay, caller::RequestOrigin, request::read, response::response};
 
 pub use stdio::{McpArguments, mcp};
 pub(crate) use streamable::{UpstreamMarker, UpstreamServers};
 
 pub(crate) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route("/mcp", get(vantage).post(authorize)).merge(streamable::routes()).merge(external::routes())
+    Router::new().route("/mcp", get(vantage).post(authorize)).merge(streamable::routes()).merge(agentgateway::routes())
 }
 
 /// Returns the tenant's vantage: a proxy that runs as the agent's user must not use a relay that observes agents from outside.

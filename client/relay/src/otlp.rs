@@ -19,8 +19,8 @@ use serde_json::json;
 
 use crate::{
     Relay,
-    answer::{ApiError, ErrorCode},
     caller::RequestOrigin,
+    response::{ApiError, ErrorCode},
     telemetry::{OtlpEncoding, RejectedRecords},
 };
 

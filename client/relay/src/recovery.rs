@@ -14,13 +14,13 @@ use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
 use crate::{
-    asking::stored_outcome,
+    authorization::stored_outcome,
     config::{Config, TenantConfig},
     content,
     directory::TenantDirectory,
     event::QueuedEvent,
     forwarder::BATCH_MAX,
-    records::{RelayStore, WriteOp},
+    store::{RelayStore, WriteOp},
     telemetry,
 };
 

@@ -6,7 +6,7 @@
 use axum::body::Body;
 use futures::StreamExt as _;
 
-use crate::answer::{ApiError, ErrorCode};
+use crate::response::{ApiError, ErrorCode};
 
 /// Of every request. Sixteen payloads of a mebibyte fit, in base64.
 pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;

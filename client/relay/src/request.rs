@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::{answer::ApiError, report_body::ReportBody};
+use crate::{report_body::ReportBody, response::ApiError};
 
 const ID_BYTES_MAX: usize = 128;
 

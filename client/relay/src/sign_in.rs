@@ -11,11 +11,11 @@ use prost::Message as _;
 use serde_json::json;
 
 use crate::{
-    answer::{ApiError, ErrorCode, response},
     caller::Caller,
     event::{check, correlation, now_ns, request_id},
     identity::TokenVerifier,
     request::SignInRequest,
+    response::{ApiError, ErrorCode, response},
     tenant::Tenant,
 };
 

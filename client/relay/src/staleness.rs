@@ -12,7 +12,7 @@ use prost::Message as _;
 use crate::{
     directory::TenantDirectory,
     fault::Fault,
-    records::{BatchLimit, RelayStore},
+    store::{BatchLimit, RelayStore},
 };
 
 /// What the directory held when the process started.

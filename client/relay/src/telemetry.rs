@@ -24,15 +24,15 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 
 use crate::{
-    addresses::EmailRedactor,
-    answer::ApiError,
     caller::{Caller, has},
     config::{TenantConfig, tools},
+    email_redaction::EmailRedactor,
     event::{PROTOCOL, QueuedEvent, now_s},
     fault::Fault,
     progress::DeliveryProgress,
-    records::{self, RelayStore, WriteOp},
-    watching::{self, CoverageReport, SessionMonitor, StateUpdate},
+    response::ApiError,
+    session_monitor::{self, CoverageReport, SessionMonitor, StateUpdate},
+    store::{self, RelayStore, WriteOp},
 };
 
 /// The capacity of the recorder's input queue.
@@ -193,7 +193,7 @@ impl TelemetryReceiver {
             addresses: EmailRedactor::open(&directory.join("pseudonym.key"))?,
             records: Arc::clone(records),
         };
-        let records::StoredTelemetry { documents, marks, watches } = records.telemetry()?;
+        let store::StoredTelemetry { documents, marks, watches } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
         for (number, document) in documents {
             let heard = SpooledDocument::decode(document.as_slice()).context("a document of telemetry is damaged")?;
@@ -233,7 +233,8 @@ impl TelemetryReceiver {
 
     /// Notes an authorization request from a hook or a proxy, which thereby covers the session.
     pub(crate) async fn note_authorization(&self, caller: &Caller, via: &'static str, event: v1::Event) {
-        self.note(caller, BTreeSet::from([watching::gate_instance(via)]), TelemetryInput::AuthorizationRequest(Box::new(event))).await;
+        self.note(caller, BTreeSet::from([session_monitor::gate_instance(via)]), TelemetryInput::AuthorizationRequest(Box::new(event)))
+            .await;
     }
 
     async fn note(&self, caller: &Caller, from: BTreeSet<ExporterId>, input: TelemetryInput) {

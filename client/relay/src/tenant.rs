@@ -21,10 +21,10 @@ use crate::{
     fault::{Fault, FaultCause},
     forwarder::Forwarder,
     identity::IdentityTeamClient,
+    open_requests::OpenRequests,
     progress::DeliveryProgress,
-    questions::OpenRequests,
-    records::{RelayStore, WriteOp},
     staleness::StalenessCheck,
+    store::{RelayStore, WriteOp},
     telemetry::TelemetryReceiver,
 };
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     enums,
-    place::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
+    json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
 };
 
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.

@@ -29,20 +29,20 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
+mod classifier;
 mod condition;
 mod enums;
-mod form;
+mod json_path;
 mod map;
 mod name;
 mod path;
-mod place;
 mod pseudonym;
-mod reading;
 mod renamed;
 mod shell;
+mod spec;
 
+pub use classifier::{Call, CallClassifier, CallEffects, CallIntent};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use pseudonym::Pseudonyms;
-pub use reading::{Call, CallClassifier, CallEffects, CallIntent};
 pub use renamed::*;

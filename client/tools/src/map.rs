@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::Deserialize;
 
-use crate::{condition::Condition, form::ToolSpec, name};
+use crate::{condition::Condition, name, spec::ToolSpec};
 
 /// Conditions that hold for every shell and every file.
 const CONDITIONS: &str = include_str!("../../rules/tools/conditions.toml");

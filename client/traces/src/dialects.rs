@@ -1,7 +1,7 @@
 //! The vocabularies of instrumentation libraries: which attribute maps to which field, and which role a span or log record has.
 
-pub(crate) mod acts;
 pub(crate) mod fields;
+pub(crate) mod roles;
 
 use std::fmt;
 

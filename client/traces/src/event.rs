@@ -9,14 +9,14 @@ use proofline_proto::v1::{self, event::Body};
 use proofline_tools::{CallClassifier, Pseudonyms, ToolMap};
 
 use crate::{
-    dialects::{acts::SpanRole, fields::Field},
-    fault::SkippedSpan,
+    attribution::{SessionScope, TraceAttribution},
+    dialects::{fields::Field, roles::SpanRole},
+    error::SkippedSpan,
     first_release,
     fold::fold,
     instance::ExporterId,
-    moment::{SpanPhase, event_id},
+    phase::{SpanPhase, event_id},
     raw::{InputPosition, Signal, SpanId, TraceId},
-    seat::{SessionScope, TraceAttribution},
     span::{DeferredLink, Span},
     trace::Trace,
     tree::SpanTree,
@@ -274,7 +274,7 @@ impl<'a> TraceMapper<'a> {
 
     fn run(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Vec<EventDraft<'a>> {
         let mut parts: Vec<_> = self.call(at, span, scope).into_iter().collect();
-        if !crate::seat::is_remote(span, at, self.tree) {
+        if !crate::attribution::is_remote(span, at, self.tree) {
             parts.extend(bodies::run(span, scope));
         }
         parts
@@ -283,8 +283,8 @@ impl<'a> TraceMapper<'a> {
     /// Tells who started a run.
     fn call(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
         let opens = self.attribution.opens(at);
-        let around = self.attribution.around_of(at).filter(|_| opens || crate::seat::is_remote(span, at, self.tree))?;
-        let called = crate::seat::agent(span).map(|agent| agent.agent_id).unwrap_or_default();
+        let around = self.attribution.around_of(at).filter(|_| opens || crate::attribution::is_remote(span, at, self.tree))?;
+        let called = crate::attribution::agent(span).map(|agent| agent.agent_id).unwrap_or_default();
         let child_session_id = if opens { scope.session.session_id.clone() } else { String::new() };
         Some(EventDraft::new(around, SpanPhase::Spawned, spawned(child_session_id, called)))
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     dialects::fields::Field,
-    moment::SpanPhase,
+    phase::SpanPhase,
     raw::{Signal, SpanId, SpanSide},
     span::{LegacyRole, Span},
 };

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use crate::{
-    dialects::{Dialect, acts::SpanRole, fields::Field},
+    attribution::agent,
+    dialects::{Dialect, fields::Field, roles::SpanRole},
     raw::Signal,
-    seat::agent,
     span::Span,
     tree::SpanTree,
     value,

@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::{
     attribute::{AttributeValue, protobuf_attributes},
-    fault::DocumentError,
+    error::DocumentError,
 };
 
 /// What a resource says of its process.

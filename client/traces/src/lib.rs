@@ -31,19 +31,19 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
 mod attribute;
+mod attribution;
 mod dialects;
+mod error;
 mod event;
-mod fault;
 mod first_release;
 mod fold;
 mod instance;
 mod live;
 mod log;
-mod moment;
+mod phase;
 mod raw;
 mod read;
 mod renamed;
-mod seat;
 mod span;
 mod trace;
 mod tree;
@@ -54,14 +54,14 @@ mod tests;
 
 pub use dialects::{
     Dialect,
-    acts::{ACTS, RoleRule, SpanRole},
     fields::{FIELDS, Field, FieldRule, RuleScope},
+    roles::{ACTS, RoleRule, SpanRole},
 };
+pub use error::{DocumentError, SkippedSpan, SpanError};
 pub use event::{EventContent, KnownIdentity, MappedEvent, MappingSummary, TraceEvents, TraceSource};
-pub use fault::{DocumentError, SkippedSpan, SpanError};
 pub use instance::{ExporterId, read_senders};
 pub use live::{EmitMarker, FlushOutput, SpanBuffer, SpanTimeouts};
-pub use moment::SpanPhase;
+pub use phase::SpanPhase;
 pub use proofline_tools::{Pseudonyms, ToolMap};
 pub use raw::{InputPosition, SpanId, TraceId};
 pub use read::{ParsedDocument, SignalCounts, read_json, read_protobuf};

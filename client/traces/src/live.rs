@@ -9,12 +9,12 @@ mod mark;
 use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry};
 
 use crate::{
-    dialects::{acts::SpanRole, fields::Field},
+    attribution::agent,
+    dialects::{fields::Field, roles::SpanRole},
+    error::SkippedSpan,
     event::{MappedEvent, TraceSource},
-    fault::SkippedSpan,
-    moment::SpanPhase,
+    phase::SpanPhase,
     raw::{Signal, SpanId, TraceId},
-    seat::agent,
     span::{DeferredLink, Span},
     trace::{REMEMBERED, Trace},
 };

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::{
     attribute::AttributeValue,
-    fault::SpanError,
+    error::SpanError,
     raw::{InputPosition, RawSpan, Signal, SpanId, TraceId},
 };
 

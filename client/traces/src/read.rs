@@ -9,7 +9,7 @@ mod protobuf;
 use std::collections::BTreeSet;
 
 use crate::{
-    fault::{SkippedSpan, SpanError},
+    error::{SkippedSpan, SpanError},
     instance::ExporterId,
     raw::{InputPosition, RawSpan, Signal},
     span::{ResourceContext, Span, shown},

@@ -7,10 +7,10 @@ use crate::{
     attribute::AttributeValue,
     dialects::{
         Dialect,
-        acts::{ACTS, AGENT_ATTRIBUTE_PREFIXES, EVENT, NAME, SpanRole, first, is_role_attribute},
         fields::{FIELDS, Field, RuleScope, rows},
+        roles::{ACTS, AGENT_ATTRIBUTE_PREFIXES, EVENT, NAME, SpanRole, first, is_role_attribute},
     },
-    fault::SpanError,
+    error::SpanError,
     instance::ExporterId,
     raw::{InputPosition, RawSpan, Signal, SpanId, SpanSide, SpanStatus, TraceId},
 };

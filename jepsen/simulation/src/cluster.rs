@@ -14,6 +14,7 @@ mod campaign;
 mod client;
 mod disk;
 mod faults;
+mod invariants;
 mod journal;
 mod knobs;
 mod machine;
@@ -21,7 +22,6 @@ mod network;
 mod node;
 mod run;
 mod trace;
-mod watch;
 mod work;
 mod world;
 

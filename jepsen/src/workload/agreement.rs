@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use tonic::Status;
 
-use super::{WorkloadError, attempt::timed, definite::read_outcome, reach::NodeConnections, reader::read_entries};
+use super::{WorkloadError, attempt::timed, connections::NodeConnections, definite_errors::read_outcome, reader::read_entries};
 use crate::history::{Action, Answer, Mark, NodeId, Recorder};
 
 /// How often they are asked.

@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use proofline_simulation::workload::batches::SignedBatch;
 use tonic::{Response, Status};
 
-use super::{WorkloadContext, definite::write_outcome, reach::NodeConnection};
+use super::{WorkloadContext, connections::NodeConnection, definite_errors::write_outcome};
 use crate::{
     history::{Action, Actor, Answer, LaneHead, LaneId, Nonce, Outcome, Receipt, Way},
     random::Random,

@@ -14,9 +14,9 @@ use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 use super::{
     WorkloadContext,
     attempt::{append, equivocate, head, nonce, open_lane, timed},
-    definite::read_outcome,
-    governing::RegisteredLane,
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    definite_errors::read_outcome,
+    identities::RegisteredLane,
 };
 use crate::{
     history::{Action, Actor, Answer, Outcome, Way},

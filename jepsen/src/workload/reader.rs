@@ -8,8 +8,8 @@ use tonic::Status;
 use super::{
     WorkloadContext,
     attempt::timed,
-    definite::read_outcome,
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    definite_errors::read_outcome,
 };
 use crate::{
     history::{Action, Actor, Answer, CheckpointSeen, Digest, Mark, NodeId, Run},

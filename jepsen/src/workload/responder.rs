@@ -8,8 +8,8 @@ use proofline_proto::{
 use super::{
     WorkloadContext,
     attempt::timed,
-    governing::{Operators, submit},
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    identities::{Operators, submit},
 };
 use crate::{
     history::{Action, Actor, Answer, Outcome},

@@ -7,8 +7,8 @@ use tonic::Status;
 
 use super::{
     WorkloadContext,
-    definite::read_outcome,
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    definite_errors::read_outcome,
 };
 use crate::{
     history::{Action, Actor, Answer, Observed, OpenOperation, Run},

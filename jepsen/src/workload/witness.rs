@@ -17,8 +17,8 @@ use tonic::Status;
 use super::{
     WorkloadContext,
     attempt::timed,
-    definite::read_outcome,
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    definite_errors::read_outcome,
     reader::checkpoint,
 };
 use crate::{

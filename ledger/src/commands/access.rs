@@ -3,8 +3,8 @@
 use proofline_proto::v1;
 use v1::entry_core::Body;
 
+use crate::apply_error::ApplyError;
 use crate::commands::registry;
-use crate::halt::ApplyError;
 use crate::hash::log_read_digest;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;

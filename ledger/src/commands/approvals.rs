@@ -4,9 +4,9 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::event::Body;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::ApplyError;
 use crate::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};

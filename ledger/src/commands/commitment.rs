@@ -5,7 +5,7 @@
 use proofline_proto::v1::entry_core::Body;
 use prost::Message;
 
-use crate::halt::ApplyError;
+use crate::apply_error::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::log::EntryDraft;

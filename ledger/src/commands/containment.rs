@@ -5,7 +5,7 @@
 //! they are only listed, unless the command asks to contain them; then those that the session uses later are contained too. Under apply
 //! version 1 they were always contained.
 
-mod above;
+mod ancestors;
 mod cover;
 
 use std::collections::BTreeMap;
@@ -13,14 +13,14 @@ use std::collections::BTreeMap;
 use proofline_proto::v1;
 use v1::{ContainmentChange, TargetKind};
 
-pub(crate) use self::above::note_spawn;
+pub(crate) use self::ancestors::note_spawn;
 use self::cover::cases;
 pub(crate) use self::cover::{Coverage, cover, cover_of_subject};
+use crate::apply_error::ApplyError;
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};
 use crate::commands::spec::commands;
-use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX};

@@ -6,10 +6,10 @@
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::registry;
 use crate::commands::spec::commands;
-use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::limits::{REASON_BYTES_MAX, SUCCESSOR_KEYS_BYTES_MAX};
 use crate::log::Log;

@@ -6,11 +6,11 @@ use proofline_proto::v1;
 use v1::command::Action;
 use v1::entry_core::Body;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::commands::{holding, nonces};
+use crate::commands::{holds, nonces};
 use crate::event::is_identifier;
-use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_FLOOR_DAYS};
@@ -46,10 +46,10 @@ fn erase<S: Store>(
     if request.ground.is_empty() || request.ground.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("an erasure gives no ground, or one that is too long").into());
     }
-    if !holding::is_known(writes, &subject)? {
+    if !holds::is_known(writes, &subject)? {
         return Err(Refusal::UnknownSubject { what: "subject of a payload", name: request.subject.clone() }.into());
     }
-    if let Some(hold) = holding::on_subject(writes, &subject)? {
+    if let Some(hold) = holds::on_subject(writes, &subject)? {
         nonces::remember(writes, &command.signed, index, now)?;
         return Err(defer(ledger, writes, command, hold).into());
     }

@@ -3,11 +3,11 @@
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
 
-use crate::commands::holding;
+use crate::apply_error::ApplyError;
+use crate::commands::holds;
 use crate::commands::owner::Owner::{self, OfHold, Tenant};
 use crate::commands::spec::commands;
 use crate::event::is_identifier;
-use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
@@ -169,7 +169,7 @@ pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, 
     listed(row, ListState::Open, ledger.log.holds).enter(writes, &[]);
     writes.put(Table::Holds, ledger.log.holds.to_be_bytes(), row);
     if let Some(target) = &row.target {
-        holding::begin(writes, target, ledger.log.holds);
+        holds::begin(writes, target, ledger.log.holds);
     }
 }
 
@@ -213,7 +213,7 @@ fn release<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::ReleaseHold, in
     listed(&row, ListState::Closed, request.hold_id).enter(writes, &[]);
     writes.put(Table::Holds, key, &row);
     if let Some(target) = &row.target {
-        holding::end(writes, target, request.hold_id);
+        holds::end(writes, target, request.hold_id);
     }
     Ok(())
 }

@@ -3,9 +3,9 @@
 use proofline_proto::v1;
 use v1::AgentState;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::ApplyError;
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
 use crate::refusal::Refusal;

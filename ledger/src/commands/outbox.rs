@@ -8,9 +8,9 @@ use v1::entry_core::Body;
 use v1::outlet::Kind;
 use v1::{ContainmentAction, ContainmentChange, DeliveryResult, SignalKind, SubjectForm, TargetKind};
 
+use crate::apply_error::ApplyError;
 use crate::commands::outlet_rows;
 use crate::commands::registry;
-use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::OUTBOX_MAX;

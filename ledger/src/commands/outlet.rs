@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use proofline_proto::v1;
 use v1::outlet::Kind;
 
+use crate::apply_error::ApplyError;
 use crate::commands::outbox;
 use crate::commands::outlet_rows::{all, can_take, find, unknown};
 use crate::commands::owner::Owner::{self, NoTenant};
 use crate::commands::spec::commands;
 use crate::endpoint::{Endpoint, Scheme};
 use crate::event::{is_identifier, is_outlet_name};
-use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{ESCALATE_AFTER_MAX_S, OUTLETS_MAX, REASON_BYTES_MAX, VERIFICATION_STATE_BYTES_MAX, VERIFIED_BEHIND_MAX};

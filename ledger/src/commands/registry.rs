@@ -2,10 +2,10 @@
 
 use proofline_proto::v1;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::spec::commands;
 use crate::event::{is_identifier, is_key_name};
-use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};

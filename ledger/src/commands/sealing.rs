@@ -2,9 +2,9 @@
 
 use proofline_proto::v1;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::log::InSession;

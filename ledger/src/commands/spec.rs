@@ -2,8 +2,8 @@
 
 use proofline_proto::v1;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner;
-use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
@@ -90,7 +90,7 @@ macro_rules! commands {
                 $ledger: &mut $crate::state::Ledger,
                 $writes: &mut $crate::writes::WriteSet<'_, S>,
                 $given: &$crate::commands::spec::CommandContext<'_>,
-            ) -> Result<(), $crate::halt::ApplyError> {
+            ) -> Result<(), $crate::apply_error::ApplyError> {
                 let $it = self;
                 $effect?;
                 Ok(())

@@ -2,11 +2,11 @@
 
 use proofline_proto::v1;
 
+use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
 use crate::event::is_identifier;
 use crate::fact_rows::{ToolRow, TrackedRow};
-use crate::halt::ApplyError;
 use crate::limits::{ID_BYTES_MAX, REASON_BYTES_MAX, TOOL_PINS_MAX};
 use crate::refusal::Refusal;
 use crate::sets;

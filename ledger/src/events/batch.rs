@@ -7,15 +7,15 @@ use proofline_proto::v1;
 use prost::bytes::Bytes;
 use v1::entry_core::Body;
 
+use crate::apply_error::ApplyError;
 use crate::commands::containment;
-use crate::commands::holding;
+use crate::commands::holds;
 use crate::entry::{damaged, receipt_of};
 use crate::event::{EventRejection, ParsedEvent};
 use crate::events::decision;
 use crate::events::facts;
 use crate::events::notices;
 use crate::events::quota;
-use crate::halt::ApplyError;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::key::{self, RowKey};
@@ -223,7 +223,7 @@ impl BatchApplier<'_> {
         {
             containment::note_spawn(writes, event, spawned)?;
         }
-        holding::note(writes, event, &agent)?;
+        holds::note(writes, event, &agent)?;
         let observed = facts::observe(ledger, writes, event, &agent, session)?;
         let decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
         if let Some(kept) = &mut ledger.observed {

@@ -3,10 +3,10 @@
 //! All are derived from the log: counters, sets, first-seen times, commit times and registrations. A rule sees one [`v1::Facts`], whose
 //! digest is in the entry, so anyone with the facts can reproduce the decision.
 
+mod accesses;
 mod authority;
 pub(crate) mod calls;
 mod session;
-mod touching;
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -80,7 +80,7 @@ pub(crate) fn observe<'a, S: Store>(
     let mut counts = (!agent.is_empty()).then(|| AgentCounts::open(writes, &scope, now)).transpose()?;
     let agent_row = (!agent.is_empty()).then(|| writes.find(Table::Agents, &scope)).transpose()?;
     let tool = (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)));
-    let mut touching = touching::AccessTracker {
+    let mut touching = accesses::AccessTracker {
         writes,
         event,
         act: &act,

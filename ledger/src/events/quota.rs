@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1;
 
+use crate::apply_error::ApplyError;
 use crate::event::ParsedEvent;
-use crate::halt::ApplyError;
 use crate::key;
 use crate::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
 use crate::refusal::Refusal;

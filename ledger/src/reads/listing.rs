@@ -1,11 +1,11 @@
 //! Paginated reads of the registry: sessions, agents, collectors, roles, and the commands that register keys.
 
+mod approval_wait;
 mod containment;
-mod deciding;
+mod decisions;
 mod lanes;
 mod signatures;
 mod succession;
-mod waiting;
 
 use proofline_proto::v1;
 
@@ -20,15 +20,15 @@ use crate::row::{self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, Se
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
+pub use approval_wait::over_by;
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
-pub use deciding::{
+pub use decisions::{
     UnresolvedPage, UnresolvedQuery, approvals, asked_in, carried_out, facts, hold, holds, incidents, purposes, rejected, rule_sets,
     servers, tools, unresolved,
 };
 pub use lanes::lane_events;
 pub use signatures::signatures;
 pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, registrar_keys};
-pub use waiting::over_by;
 
 /// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;

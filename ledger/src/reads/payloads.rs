@@ -5,7 +5,7 @@ use prost::Message as _;
 use thiserror::Error;
 use v1::entry_core::Body;
 
-use crate::commands::holding;
+use crate::commands::holds;
 use crate::entry;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
@@ -110,7 +110,7 @@ impl CommittedPayload {
     /// [`StoreFault`] when the store fails.
     pub fn held(&self, store: &impl Store) -> Result<Option<u64>, StoreFault> {
         let mut memory = RowCache::default();
-        holding::on_event(&WriteSet::new(store, &mut memory), &self.event)
+        holds::on_event(&WriteSet::new(store, &mut memory), &self.event)
     }
 
     /// Returns the erasure that covers it.

@@ -1,12 +1,12 @@
 //! The tree over all rows that a log leaves to its successor.
 //!
-//! Its leaves are the roots of the non-empty [chunks](super::tally), then the [picked](super::picked) rows, each ordered by table number
+//! Its leaves are the roots of the non-empty [chunks](super::chunks), then the [picked](super::picked) rows, each ordered by table number
 //! and key. Like each chunk, it has the shape of RFC 6962.
 
 use proofline_proto::v1;
 
+use super::chunks::{self, ChunkHasher, TableKey};
 use super::picked;
-use super::tally::{self, ChunkHasher, TableKey};
 use crate::hash::{ContentHash, Hash, TreeHash as _};
 use crate::store::{Change, Store, StoreFault, Table};
 
@@ -31,7 +31,7 @@ impl Inheritance {
         let filled = tally.chunks.into_iter().filter(|(_, (_, rows))| *rows > 0);
         let (chunks, mut leaves): (Vec<_>, Vec<_>) = filled.map(|(start, (root, _))| (start, root)).unzip();
         for some in picked.chunks(1_024) {
-            leaves.extend(tally::leaves(some.iter().map(|((table, key), value)| (*table, &key[..], &value[..]))));
+            leaves.extend(chunks::leaves(some.iter().map(|((table, key), value)| (*table, &key[..], &value[..]))));
         }
         Ok(Self { chunks, picked, leaves, rows })
     }
@@ -39,7 +39,7 @@ impl Inheritance {
     /// Returns the root that the successor's genesis names.
     #[must_use]
     pub fn root(&self) -> Hash {
-        tally::root(self.leaves.clone())
+        chunks::root(self.leaves.clone())
     }
 
     /// Returns the number of rows.
@@ -58,8 +58,8 @@ impl Inheritance {
         let mut found = Vec::new();
         let skipped = self.chunks.partition_point(|start| *start <= first).saturating_sub(1);
         for (at, start) in self.chunks.iter().enumerate().skip(skipped).filter(|(_, start)| start.0 == table) {
-            let (rows, _) = tally::chunk(store, start)?;
-            let chunk = Levels::over(tally::leaves(rows.iter().map(|it| (table, &it.key[..], &it.value[..]))));
+            let (rows, _) = chunks::chunk(store, start)?;
+            let chunk = Levels::over(chunks::leaves(rows.iter().map(|it| (table, &it.key[..], &it.value[..]))));
             let wanted = rows.into_iter().enumerate().filter(|(_, it)| it.key[..] >= *from);
             found.extend(wanted.map(|(place, it)| top.climb(at, chunk.climb(place, row(it.key, it.value)))));
             if found.len() >= limit {

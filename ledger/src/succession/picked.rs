@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proofline_proto::v1;
 use prost::Message as _;
 
+use super::chunks::TableKey;
 use super::sweep::each_row;
-use super::tally::TableKey;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::key;

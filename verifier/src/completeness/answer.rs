@@ -10,7 +10,7 @@ use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::key_range::{ListRange, OpenList};
 use super::page_entries::{Commitment, CommitmentError, PageEntryError, limit};
-use super::question::{LineageQuery, LineageQueryError};
+use super::query::{LineageQuery, LineageQueryError};
 use super::set_proof::{SetProofError, fold_set};
 use super::walk::{LineageEdge, LineageNode, Walk, WalkError};
 use super::window;

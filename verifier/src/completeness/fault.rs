@@ -6,7 +6,7 @@ use super::batch_parts::BatchPartError;
 use super::key_range::{MapOrRangeError, RangeError};
 use super::map::MapError;
 use super::page_entries::{CommitmentError, PageEntryError};
-use super::question::LineageQueryError;
+use super::query::LineageQueryError;
 use super::set_proof::SetProofError;
 use super::walk::WalkError;
 use super::window::WindowError;

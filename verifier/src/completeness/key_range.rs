@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::key::{EntryKey, KeyHash, list_leaf};
 use super::map::{self, MapError, MapValue};
-use super::question::LineageQuery;
+use super::query::LineageQuery;
 use super::set_proof::{SetProofError, fold_set};
 use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::hash::{ContentHash, TreeHash};

@@ -5,7 +5,7 @@ use thiserror::Error;
 use v1::entry_core::Body;
 
 use super::map::{MapError, exactly};
-use super::question::LineageQuery;
+use super::query::LineageQuery;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::report::{Outcome, Refusal};

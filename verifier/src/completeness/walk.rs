@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::entry_keys::EntryKeys;
 use super::key::EntryKey;
-use super::question::{Direction, LineageQuery};
+use super::query::{Direction, LineageQuery};
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 

@@ -6,7 +6,7 @@ use proofline_proto::logs;
 use thiserror::Error;
 
 use super::answer::AnswerEntry;
-use super::question::LineageQuery;
+use super::query::LineageQuery;
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 

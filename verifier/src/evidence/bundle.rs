@@ -11,12 +11,12 @@ use proofline_proto::v1;
 
 use crate::completeness::{AnswerExtent, AnswerSummary, Direction, LineageQuery, LogSegment, VerifiedPage};
 use crate::consistency::{ConsistencyProof, HeldCheckpoint};
+use crate::coverage::WatchCoverage;
 use crate::evidence::{FormatError, begin, facts, part, trust};
 use crate::policy::Policy;
 use crate::report::{CheckName, Completeness, EvidenceKind, Fact, NotProven, Outcome, Refusal as _, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::WatchCoverage;
 
 pub(crate) use archive::ArchiveError;
 use logs::BundleLog;

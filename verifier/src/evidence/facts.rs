@@ -7,12 +7,12 @@ use v1::entry_core::Body;
 use v1::event::Body as EventBody;
 
 use crate::completeness::LogSegment;
+use crate::coverage::{CoverageGap, WatchCoverage};
 use crate::entry::LogEntry;
 use crate::policy::LogEnd;
 use crate::report::{CheckName, Completeness, Fact, NotProven, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::{CoverageGap, WatchCoverage};
 
 /// The value shown if no connector reported coverage.
 pub(crate) const NO_COVERAGE: &str = "nobody who says so: what is not here may have happened unseen";

@@ -8,6 +8,7 @@ use v1::entry_core::Body;
 use crate::completeness::LogSegment;
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition};
+use crate::coverage::WatchCoverage;
 use crate::entry::{EntryError, LogEntry, continued_by};
 use crate::evidence::batches::SessionBatches;
 use crate::evidence::registrations::{self, RegistrationError};
@@ -19,7 +20,6 @@ use crate::registry::Registry;
 use crate::report::{CheckName, Completeness, EvidenceKind, NotProven, Outcome, Refusal, Report};
 use crate::tree::Frontier;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::WatchCoverage;
 
 /// The value of the `format` field in a session evidence file of this version.
 pub const SESSION_EVIDENCE_FORMAT: &str = "proofline/session-evidence/v1";

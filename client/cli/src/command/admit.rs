@@ -1,9 +1,9 @@
 //! `proofline admit`: issues certificates and registrations for people, collectors and nodes.
 
 mod commands;
-mod founding;
-mod replacing;
-mod restoring;
+mod new_log;
+mod new_node;
+mod restore;
 
 use std::{
     fs,
@@ -17,10 +17,10 @@ use serde_json::json;
 
 use crate::{
     arguments::AdmitArguments,
-    asking::confirm,
     connection::Connection,
     exit::Exit,
     output::{CommandOutput, table},
+    prompt::confirm,
 };
 
 /// A request and the file that it came in.
@@ -47,8 +47,8 @@ pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<
     }
     certify(&mut asked, &arguments)?;
     let outcomes = match (&arguments.new_log, &arguments.restores) {
-        (Some(origin), _) => founding::found(&asked, origin)?,
-        (None, Some(backup)) => vec![restoring::admit(&asked, backup, arguments.node_id)?],
+        (Some(origin), _) => new_log::found(&asked, origin)?,
+        (None, Some(backup)) => vec![restore::admit(&asked, backup, arguments.node_id)?],
         (None, None) => commands::admit(&mut asked, &arguments, &connect()?).await?,
     };
     Ok(report(&asked, &outcomes))

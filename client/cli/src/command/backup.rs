@@ -14,8 +14,9 @@ use crate::{
     arguments::GlobalOptions,
     connection::{CheckedCheckpoint, Connection},
     exit::Exit,
+    identity,
     output::{CommandOutput, facts},
-    own, progress,
+    progress,
 };
 
 /// Limit of files that the text names. JSON has all.
@@ -110,7 +111,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
 fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
     ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline backup` wrote");
-    let global = GlobalOptions { profile: global.profile.clone().or_else(own::profile), ..global.clone() };
+    let global = GlobalOptions { profile: global.profile.clone().or_else(identity::profile), ..global.clone() };
     let has_policy = arguments.policy.is_some() || global.profile.is_some();
     let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), &global)).transpose()?;
     let bar = progress::bar(0, "entries");

@@ -34,9 +34,9 @@ use self::{gate::AuthGate, launch::LaunchFile, visit::ConsoleState};
 use crate::{
     arguments::{SignerFile, signer},
     connection::Connection,
+    identity::ProfileIdentity,
     otlp::content::known_pseudonyms,
     output::CommandOutput,
-    own::ProfileIdentity,
 };
 
 #[derive(Debug, Args)]

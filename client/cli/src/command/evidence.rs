@@ -12,9 +12,9 @@ use proofline_verifier::{
 use serde_json::json;
 
 use super::{
-    absence, lineage,
+    lineage,
     prove::{HeldComparison, check_free, compared},
-    question,
+    query, suggestion,
 };
 use crate::{
     arguments::{EvidenceArguments, EvidenceCommand},
@@ -42,12 +42,12 @@ fn list() -> CommandOutput {
 async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result<CommandOutput> {
     let control = arguments.control.as_deref().map(find).transpose()?;
     let question = match &control {
-        Some(control) => question::of_control(control, &arguments.keys, &arguments.reach)?,
-        None if arguments.window => question::of_window(&arguments.reach),
-        None => question::of_keys(&arguments.keys, &arguments.reach)?,
+        Some(control) => query::of_control(control, &arguments.keys, &arguments.reach)?,
+        None if arguments.window => query::of_window(&arguments.reach),
+        None => query::of_keys(&arguments.keys, &arguments.reach)?,
     };
     let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
-    let asked = question::in_words(&question, control.as_ref());
+    let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
     let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
     if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
@@ -146,7 +146,7 @@ async fn nothing(
         None if keys.is_empty() => "the window has no entries".to_owned(),
         None => format!("no entry carries {}", keys.join(" or ")),
     };
-    let reason = absence::reason(question, purpose, connection).await?;
+    let reason = suggestion::reason(question, purpose, connection).await?;
     // An empty result for a control does not suggest a misspelled key.
     let is_typed = control.is_none() && !keys.is_empty();
     let reason = reason.or_else(|| is_typed.then(|| "Check the spelling and the tenant.".to_owned()));

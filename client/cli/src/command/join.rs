@@ -1,6 +1,6 @@
 //! `proofline join`: creates the keys and the request, and installs the answer.
 
-mod place;
+mod node;
 
 use std::{
     fs,
@@ -15,9 +15,9 @@ use serde_json::json;
 
 use crate::{
     arguments::{JoinCommand, JoinPaths, VantageName},
-    asking::confirm,
+    identity::{self, NamedKey, ProfileIdentity},
     output::{CommandOutput, facts},
-    own::{self, NamedKey, ProfileIdentity},
+    prompt::confirm,
 };
 
 /// The node's state directory in the packages.
@@ -37,11 +37,11 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 tenant.or_else(everywhere).context("give the tenant whose records you need as --tenant, or '*' for all tenants")?;
             let wants =
                 RequestedIdentity::Person { roles, tenant, signs: signs.iter().map(|it| (*it).into()).collect(), subject, serves_at: None };
-            create_request(&name, wants, place, &own::directory())
+            create_request(&name, wants, place, &identity::directory())
         }
         JoinCommand::Collector { name, tenant, vantages, agents, place } => {
             let vantages = vantages.into_iter().map(spelled).collect();
-            create_request(&name, RequestedIdentity::Collector { tenant, vantages, agents }, place, &own::directory())
+            create_request(&name, RequestedIdentity::Collector { tenant, vantages, agents }, place, &identity::directory())
         }
         JoinCommand::Node { name, host, peer_port, client_port, tiles_listen, place } => {
             let machine = || fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned());
@@ -52,7 +52,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
         JoinCommand::LogServer { name, host, place } => {
             let (roles, tenant) = (vec![Role::Auditor], EVERY_TENANT.to_owned());
             let wants = RequestedIdentity::Person { roles, tenant, signs: Vec::new(), subject: String::new(), serves_at: Some(host) };
-            create_request(&name, wants, place, &own::directory())
+            create_request(&name, wants, place, &identity::directory())
         }
         JoinCommand::Answer { file, fingerprint, dir, no_init } => install_answer(file, fingerprint, dir, no_init),
     }
@@ -88,7 +88,7 @@ fn create_request(name: &str, wants: RequestedIdentity, paths: JoinPaths, usual:
 
 /// Returns the directory of the keys that an answer is for.
 fn keys_of(answer: &Given, directory: Option<&PathBuf>) -> PathBuf {
-    let usual = || if answer.place.is_some() { PathBuf::from(NODE) } else { own::directory() };
+    let usual = || if answer.place.is_some() { PathBuf::from(NODE) } else { identity::directory() };
     directory.cloned().unwrap_or_else(usual)
 }
 
@@ -132,11 +132,11 @@ fn install_answer(
             }
         }
     }
-    if is_node { place::take(&answer, &keys, no_init) } else { write_profile(&answer, &keys) }
+    if is_node { node::take(&answer, &keys, no_init) } else { write_profile(&answer, &keys) }
 }
 
 fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
-    let path = keys.directory.join(own::PROFILE);
+    let path = keys.directory.join(identity::PROFILE);
     if let Ok(text) = fs::read_to_string(&path) {
         let origin = toml::from_str::<toml::Table>(&text).ok().and_then(|it| Some(it.get("origin")?.as_str()?.to_owned()));
         let is_same = origin.as_ref() == Some(&answer.origin);
@@ -178,7 +178,7 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
         }
         _ => "proofline session list",
     };
-    let usual = own::directory() == keys.directory;
+    let usual = identity::directory() == keys.directory;
     let profile = if usual { String::new() } else { format!("export PROOFLINE_PROFILE={}\n", fs::canonicalize(&path)?.display()) };
     let text = format!("{}\nnext:\n{profile}{next}\n", facts([("ledger", answer.origin.clone()), ("profile", path.display().to_string())]));
     Ok(CommandOutput::new("proofline.joined/v1", json!({ "origin": answer.origin, "profile": path.display().to_string() }), text))

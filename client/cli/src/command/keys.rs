@@ -14,8 +14,8 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::{
-    asking::read_key,
     output::{CommandOutput, facts},
+    prompt::read_key,
 };
 
 #[derive(Debug, Subcommand)]

@@ -12,7 +12,7 @@ use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{AnswerEntry, AnswerExtent, AnswerSummary, EntryKey, LineageEdge, LineageNode, LogSegment, dimension_name};
 use serde_json::{Value, json};
 
-use super::{absence, entry::entries_in_words, findings::FindingCounts, question};
+use super::{entry::entries_in_words, findings::FindingCounts, query, suggestion};
 use crate::{
     arguments::{
         BlastRadiusArguments, DirectionName, FilterArguments, KeyArguments, LineFormat, LineageArguments, OutputFormat, ScopeArguments,
@@ -48,7 +48,7 @@ enum EntryFormat {
 
 pub(super) async fn run(arguments: LineageArguments, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
     let LineageArguments { keys, reach, filter, format: lines } = arguments;
-    let question = question::of_keys(&keys, &reach)?;
+    let question = query::of_keys(&keys, &reach)?;
     let shown = match (lines, format) {
         (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
         (Some(LineFormat::Csv), _) => EntryFormat::Csv,
@@ -82,7 +82,7 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
     if traced.summary.entries > 0 {
         return Ok(answer);
     }
-    let reason = absence::reason(&question, &reach.purpose, connection).await?;
+    let reason = suggestion::reason(&question, &reach.purpose, connection).await?;
     Ok(answer.with_note(reason.unwrap_or_default()))
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn reached_from(
 ) -> Result<CommandOutput> {
     let reach = ScopeArguments { direction, depth: DEPTH_MAX, kind: Vec::new(), from: None, to, purpose: String::new() };
     let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
-    let traced = trace(question::of_keys(keys, &reach)?, purpose, connection, |traced, _| {
+    let traced = trace(query::of_keys(keys, &reach)?, purpose, connection, |traced, _| {
         for node in &traced.verified.nodes {
             reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
         }

@@ -1,6 +1,6 @@
 //! `proofline log`
 
-mod ending;
+mod end;
 mod recovery;
 
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use proofline_verifier::{KeyName, SignatureType, VerifierKey};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-pub(super) use self::ending::await_successor;
+pub(super) use self::end::await_successor;
 use crate::{
     arguments::{SignerFile, SigningArguments, signer},
     connection::Connection,
@@ -79,8 +79,8 @@ pub(crate) enum LogCommand {
 pub(super) async fn run(command: LogCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         LogCommand::List => list(&connect()?).await,
-        LogCommand::Prepare { log_key } => ending::readiness(&ending::prepare(log_key, &connect()?).await?),
-        LogCommand::End { reason, log_key, signing } => ending::end(reason, log_key, &signing, &connect()?).await,
+        LogCommand::Prepare { log_key } => end::readiness(&end::prepare(log_key, &connect()?).await?),
+        LogCommand::End { reason, log_key, signing } => end::end(reason, log_key, &signing, &connect()?).await,
         LogCommand::Sign { file, signers, yes } => recovery::sign(&file, &signers, yes),
         LogCommand::Confirm { reason, yes, signing } => recovery::confirm(reason, yes, &signing, &connect()?).await,
     }

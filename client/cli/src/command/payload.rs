@@ -22,8 +22,8 @@ use crate::{
     describe,
     exit::{Exit, UsageError},
     form,
-    kept_payload::PayloadRecord,
     output::{CommandOutput, facts, table},
+    payload_record::PayloadRecord,
 };
 
 #[derive(Debug, Subcommand)]

@@ -22,8 +22,8 @@ use crate::{
     connection::Connection,
     exit::Exit,
     form,
+    identity::NamedKey,
     output::{CommandOutput, facts},
-    own::NamedKey,
 };
 
 const SCHEMA: &str = "proofline.propose/v1";

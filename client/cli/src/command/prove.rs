@@ -9,7 +9,7 @@ use proofline_verifier::{EntryIndex, FileReport, HeldCheckpoint, SessionPosition
 use prost::Message as _;
 use serde_json::json;
 
-use super::{absence, verify::exit_of};
+use super::{suggestion, verify::exit_of};
 use crate::{arguments::ProveArguments, connection::Connection, exit::Exit, output::CommandOutput};
 
 const ROWS_MAX: u32 = 1_000;
@@ -135,7 +135,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
     let session = SessionName { tenant_id, session_id };
     connection.catch_up().await;
     let fetched = fetch_of_session(&session, arguments.position.map(SessionPosition), client).await;
-    absence::with_suggestion(fetched, &session, connection).await
+    suggestion::with_suggestion(fetched, &session, connection).await
 }
 
 async fn fetch_of_session(session: &SessionName, position: Option<SessionPosition>, client: &Client) -> Result<ProofFile, ExportError> {

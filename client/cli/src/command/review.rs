@@ -13,7 +13,7 @@ use super::{
     collector,
     findings::FindingCounts,
     lineage::{self, QueryResult},
-    purpose, question, unasked,
+    purpose, query, unasked,
 };
 use crate::{
     arguments::{DirectionName, KeyArguments, ReviewCommand, ScopeArguments, WindowArguments, WindowBound},
@@ -49,7 +49,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
         }
         ReviewCommand::Coverage { tenant: None, window } => {
             let (reach, purpose) = reach(window);
-            let (entries, summary) = gather(question::of_window(&reach), purpose, connection).await?;
+            let (entries, summary) = gather(query::of_window(&reach), purpose, connection).await?;
             Ok(coverage(&coverage_of(&entries), &summary))
         }
         ReviewCommand::Unasked { tenant, within, window } => unasked::run(&tenant, within, window, connection).await,
@@ -69,7 +69,7 @@ fn reach(window: WindowArguments) -> (ScopeArguments, String) {
 
 async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Connection) -> Result<(Vec<LogEntry>, QueryResult)> {
     let (reach, purpose) = reach(window);
-    let asked = v1::LineageQuestion { direction: 0, ..question::of_keys(keys, &reach)? };
+    let asked = v1::LineageQuestion { direction: 0, ..query::of_keys(keys, &reach)? };
     gather(asked, purpose, connection).await
 }
 

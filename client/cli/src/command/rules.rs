@@ -1,8 +1,8 @@
 //! `proofline rules`
 
-mod one;
 pub(super) mod pack;
 mod scenario;
+mod show;
 pub(super) mod simulate;
 
 use std::{
@@ -230,7 +230,7 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
     }
     let Some(set) = &found.rule_set else {
         return match rule {
-            Some(id) => one::show(id, None),
+            Some(id) => show::show(id, None),
             None => Ok(CommandOutput::new("proofline.rules/v1", json, "no rules are in force\n".to_owned())),
         };
     };
@@ -238,7 +238,7 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
     let parsed = RuleSet::parse(&found.rules).ok().filter(|parsed| parsed.digest().0.as_slice() == set.digest);
     let Some(parsed) = parsed else { bail!("the node sent rules with a wrong digest: ask another one with --node") };
     if let Some(id) = rule {
-        return one::show(id, Some(&parsed));
+        return show::show(id, Some(&parsed));
     }
     let mut text = table(["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"], parsed.rules().map(row));
     let _ = writeln!(

@@ -10,7 +10,7 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{TreeSize, escape};
 use serde_json::json;
 
-use super::{absence, entry::entries_in_words, findings::FindingCounts, sealed, session_state::ContainmentState, signing::submit};
+use super::{entry::entries_in_words, findings::FindingCounts, sealed, session_state::ContainmentState, signing::submit, suggestion};
 use crate::{
     arguments::SigningArguments,
     connection::Connection,
@@ -82,7 +82,7 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
             }
             let SessionName { tenant_id, session_id } = name.clone();
             let seal = v1::SealSession { tenant_id, session_id, reason };
-            absence::with_suggestion(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
+            suggestion::with_suggestion(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
         }
     }
 }
@@ -135,7 +135,7 @@ async fn show(selector: SessionSelector, connection: &Connection) -> Result<Comm
     let name = SessionName { tenant_id: selector.tenant, session_id: selector.session };
     connection.catch_up().await;
     let found = connection.client.session(&name).await;
-    let SessionView { summary, members, size, rejected, rejected_unknown } = absence::with_suggestion(found, &name, connection).await?;
+    let SessionView { summary, members, size, rejected, rejected_unknown } = suggestion::with_suggestion(found, &name, connection).await?;
     let state = ContainmentState::of_session(&summary, connection).await?;
     let entries = members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<Vec<_>, _>>()?;
     let (watched, watch) = watch::of_session(&(summary.tenant_id.clone(), summary.session_id.clone()), &members)?;

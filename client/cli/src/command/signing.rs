@@ -16,12 +16,12 @@ use serde_json::json;
 use super::entry::cosigners;
 use crate::{
     arguments::{PublicKeyArguments, SignerFile, SigningArguments},
-    asking::read_key,
     command_file::CommandFile,
     connection::Connection,
     exit::{Exit, UsageError},
+    identity::ProfileIdentity,
     output::CommandOutput,
-    own::ProfileIdentity,
+    prompt::read_key,
 };
 
 /// Long enough for every retry, too short to be useful to a thief.

@@ -12,7 +12,7 @@ use super::{
     agent::agents,
     collector::collectors,
     lineage::{self, QueryResult},
-    question,
+    query,
 };
 use crate::{
     arguments::{DirectionName, ScopeArguments, WindowArguments, WindowBound},
@@ -70,7 +70,7 @@ async fn query(
     let reach = ScopeArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() };
     let mut answers = Vec::new();
     for starts in keys.chunks(STARTS_MAX) {
-        let asked = v1::LineageQuestion { starts: starts.to_vec(), ..question::of_window(&reach) };
+        let asked = v1::LineageQuestion { starts: starts.to_vec(), ..query::of_window(&reach) };
         let answer = lineage::trace(asked, window.purpose.clone(), connection, |page, _| {
             page.verified.found.iter().for_each(|one| each(&one.entry));
             Ok(())

@@ -16,7 +16,7 @@ use proofline_traces::{EventContent, Pseudonyms};
 use serde_json::json;
 use thiserror::Error;
 
-use crate::{file_name::file_name, kept_payload::KEPT_SCHEMA};
+use crate::{file_name::file_name, payload_record::KEPT_SCHEMA};
 
 const OWNER_ONLY_FILE: u32 = 0o600;
 const OWNER_ONLY_DIRECTORY: u32 = 0o700;

@@ -9,11 +9,11 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
-    answer::{AuthorizationResponse, Finding, Verdict},
     caller::CallerRegistry,
     identity::TokenVerifier,
     mcp::UpstreamServers,
     request::{Payload, ReportedStatus, SignInRequest},
+    response::{AuthorizationResponse, Finding, Verdict},
 };
 
 fn contract() -> Value {

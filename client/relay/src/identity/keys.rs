@@ -9,8 +9,8 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::SPIFFE;
 use crate::{
-    answer::{ApiError, ErrorCode},
     config::IdentityConfig,
+    response::{ApiError, ErrorCode},
 };
 
 /// A key that its issuer withdraws is dropped within this time.

@@ -4,7 +4,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::answer::ErrorCode;
+use crate::response::ErrorCode;
 
 const IDP: &str = "https://idp.acme.example";
 const DOMAIN: &str = "spiffe://acme.example";

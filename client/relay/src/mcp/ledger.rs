@@ -12,10 +12,10 @@ use tokio::sync::OnceCell;
 
 use super::message::text;
 use crate::{
-    answer::{ApiError, AuthorizationResponse},
     caller::Caller,
     remote::RelayClient,
     request::{AuthorizationRequest, EventReport, OutcomeReport},
+    response::{ApiError, AuthorizationResponse},
     tenant::Tenant,
 };
 

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::answer::{AuthorizationResponse, Finding, Verdict};
+use crate::response::{AuthorizationResponse, Finding, Verdict};
 
 /// JSON-RPC: a message that cannot be read.
 pub(super) const PARSE_ERROR: i32 = -32_700;

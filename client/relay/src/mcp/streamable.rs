@@ -22,15 +22,15 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    events::SseParser,
     gate::{CallGate, GateDecision, McpClient},
     ledger::LedgerHandle,
+    sse::SseParser,
 };
 use crate::{
     Relay,
-    answer::{ApiError, ErrorCode, response},
     caller::{Caller, RequestOrigin, token},
     config::ServerConfig,
+    response::{ApiError, ErrorCode, response},
     tenant::Tenant,
 };
 

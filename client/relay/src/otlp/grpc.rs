@@ -15,8 +15,8 @@ use prost::Message as _;
 use super::{OtlpSignal, decompress, export_response, ingest};
 use crate::{
     Relay,
-    answer::{ApiError, ErrorCode},
     caller::RequestOrigin,
+    response::{ApiError, ErrorCode},
     telemetry::{OtlpEncoding, RejectedRecords},
 };
 

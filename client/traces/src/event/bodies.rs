@@ -6,11 +6,11 @@ use proofline_tools::{Call, CallClassifier, CallEffects};
 
 use super::EventDraft;
 use crate::{
-    dialects::{acts::SpanRole, fields::Field},
+    attribution::SessionScope,
+    dialects::{fields::Field, roles::SpanRole},
     fold::is_refused,
-    moment::{SpanPhase, event_id},
+    phase::{SpanPhase, event_id},
     raw::SpanStatus,
-    seat::SessionScope,
     span::Span,
     value,
 };

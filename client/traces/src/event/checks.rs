@@ -7,7 +7,7 @@ use proofline_ledger::{
 use proofline_proto::v1;
 use prost::Message as _;
 
-use crate::fault::SpanError;
+use crate::error::SpanError;
 
 const SHOWN_CHARACTERS: usize = 40;
 

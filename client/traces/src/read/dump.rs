@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     attribute::{AttributeValue, json_attributes},
-    fault::SpanError,
+    error::SpanError,
     raw::{InputPosition, RawSpan, SpanId, SpanSide, TraceId},
 };
 

@@ -3,7 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json_borrow::Value;
 
-use crate::fault::SpanError;
+use crate::error::SpanError;
 
 /// Reads an id: hex by OTLP; base64, as protobuf's own mapping and Tempo have it; hex that begins with `0x`, or without its
 /// leading zeros, as SDKs and Jaeger print it. Missing, empty and zero are none.

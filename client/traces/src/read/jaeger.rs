@@ -7,7 +7,7 @@ use serde_json_borrow::Value;
 use super::{ids, json::JsonReader};
 use crate::{
     attribute::{AttributeValue, list},
-    fault::SpanError,
+    error::SpanError,
     raw::{InputPosition, RawSpan, SpanId, SpanSide, SpanStatus, TraceId},
     span::ResourceContext,
 };

@@ -7,7 +7,7 @@ use serde_json_borrow::Value;
 use super::{ParsedDocument, dump, ids, jaeger};
 use crate::{
     attribute::{AttributeValue, json_attributes, list},
-    fault::{DocumentError, SpanError},
+    error::{DocumentError, SpanError},
     log,
     raw::{InputPosition, RawSpan, SpanId, SpanSide, SpanStatus, TraceId},
     span::ResourceContext,

@@ -12,7 +12,7 @@ use prost::Message as _;
 use super::ParsedDocument;
 use crate::{
     attribute::{AttributeValue, protobuf_attributes},
-    fault::{DocumentError, SpanError},
+    error::{DocumentError, SpanError},
     log,
     raw::{InputPosition, RawSpan, SpanId, SpanSide, SpanStatus, TraceId},
     span::ResourceContext,

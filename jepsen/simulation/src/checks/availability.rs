@@ -4,8 +4,8 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     majority,
-    reading::RunIndex,
     relay::Deliveries,
+    run_index::RunIndex,
     safety::healed,
 };
 use crate::history::{Action, Answer, Installed, Mark, Moment, Operation, Outcome};

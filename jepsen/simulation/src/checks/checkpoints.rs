@@ -9,7 +9,7 @@ use super::{
     anomaly::{Anomaly, AnomalyCollector},
     availability::stable_spans,
     parallel,
-    reading::RunIndex,
+    run_index::RunIndex,
 };
 use crate::history::{Action, Answer, CheckpointSeen, Digest, Moment, NodeId, Operation};
 

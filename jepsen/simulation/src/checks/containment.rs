@@ -12,7 +12,7 @@ use super::{
     anomaly::{Anomaly, AnomalyCollector},
     availability::stable_spans,
     entry::EntryBody,
-    reading::{ReplayResult, RequestAttempts, RunIndex},
+    run_index::{ReplayResult, RequestAttempts, RunIndex},
 };
 use crate::history::{Action, Answer, Moment, Ruling};
 

@@ -3,7 +3,7 @@
 use super::{
     Judgement, Predicate,
     anomaly::{Anomaly, AnomalyCollector},
-    reading::RunIndex,
+    run_index::RunIndex,
     safety::present,
 };
 use crate::history::{Installed, Mark};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::reading::RunIndex;
+use super::run_index::RunIndex;
 use crate::history::{Fault, FaultRecord, Mark, Moment, NodeId};
 
 /// How long a node is not counted after a fault of it, or after its start: it catches up.

@@ -1,7 +1,7 @@
 //! Mutation tests of the checker: mutations of valid runs, each with the predicate that must catch it.
 
-mod altering;
 mod containment;
+mod context;
 mod history;
 mod log;
 mod reads;
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 
 use super::{CheckpointForger, Judgement, Predicate, RecordedRun, judge_one};
 use crate::random::Random;
-use altering::MutationContext;
+use context::MutationContext;
 
 /// One way to make a valid run invalid.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     entry::EntryBody,
-    reading::RunIndex,
+    run_index::RunIndex,
 };
 use crate::history::{Action, Answer, LaneHead, LaneId, Moment, OperationId};
 
@@ -51,7 +51,7 @@ fn placed(reading: &RunIndex<'_>) -> Vec<LoggedRequest> {
             *span = Some((span.map_or(index, |(first, _)| first), index));
         }
     }
-    let of_batch = |(it, span): (&super::reading::BatchAttempts<'_>, Option<(u64, u64)>)| {
+    let of_batch = |(it, span): (&super::run_index::BatchAttempts<'_>, Option<(u64, u64)>)| {
         let (mut first, mut last) = span?;
         // What an acknowledgement says counts, too.
         for (_, index, events) in it.acknowledgements() {
@@ -60,7 +60,7 @@ fn placed(reading: &RunIndex<'_>) -> Vec<LoggedRequest> {
         let operation = it.tries.first()?.id;
         Some(LoggedRequest { invoked: it.invoked, acknowledged: it.acknowledged, first, last, operation })
     };
-    let of_request = |it: &super::reading::RequestAttempts<'_>| {
+    let of_request = |it: &super::run_index::RequestAttempts<'_>| {
         let index = *reading.request_indexes.get(&it.nonce)?;
         Some(LoggedRequest {
             invoked: it.invoked,

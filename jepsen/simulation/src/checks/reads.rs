@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
-    reading::RunIndex,
+    run_index::RunIndex,
 };
 use crate::history::{Action, Answer, LaneHead, LaneId, Moment, NodeId, Operation, OperationId, Run};
 

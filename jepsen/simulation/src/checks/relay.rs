@@ -11,7 +11,7 @@ use prost::{Message as _, bytes::Bytes};
 use super::{
     anomaly::{Anomaly, AnomalyCollector},
     entry::EntryBody,
-    reading::RunIndex,
+    run_index::RunIndex,
 };
 use crate::history::{Action, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 

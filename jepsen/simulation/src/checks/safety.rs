@@ -8,8 +8,8 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     entry::EntryBody,
-    reading::{BatchAttempts, ReplayResult, RequestAttempts, RunIndex},
     relay::{Deliveries, is_from_relay},
+    run_index::{BatchAttempts, ReplayResult, RequestAttempts, RunIndex},
 };
 use crate::history::{Action, Answer, LaneId, Mark, Moment, NodeId, Operation, Outcome, Receipt, Ruling};
 

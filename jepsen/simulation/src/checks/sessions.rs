@@ -8,7 +8,7 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     entry::{Entry, EntryBody},
-    reading::RunIndex,
+    run_index::RunIndex,
 };
 use crate::history::BatchId;
 

@@ -4,8 +4,8 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     entry::EntryBody,
-    reading::RunIndex,
     reads::check_run,
+    run_index::RunIndex,
 };
 use crate::history::{Action, Observed, Operation};
 

@@ -3,9 +3,9 @@
 //! The ledger's own state machine builds the log, so entries, verdicts and trees are real; times, retries and responses are random. The
 //! checks are tested on such runs: each run must pass, and every mutation of it must fail.
 
-mod asking;
-mod governing;
-mod writing;
+mod commands;
+mod reads;
+mod writes;
 
 use std::collections::HashMap;
 
@@ -23,7 +23,7 @@ use crate::{
     },
     random::Random,
 };
-use writing::SyntheticLane;
+use writes::SyntheticLane;
 
 const ORIGIN: &str = "proofline.test/agents";
 const TENANT: &str = "acme";

@@ -19,8 +19,8 @@ use tokio::sync::watch;
 use super::{
     SimulatedBug,
     disk::{SimulatedDisk, StoredSnapshot, StoredState},
+    invariants::{StateAfterEntry, short},
     journal::dead,
-    watch::{StateAfterEntry, short},
     world::{Incarnation, ORIGIN, SimulationWorld, open},
 };
 

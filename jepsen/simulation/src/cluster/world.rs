@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Knobs, SimulatedBug,
     disk::{SimulatedDisk, StoredState},
+    invariants::InvariantChecker,
     trace::RunTrace,
-    watch::InvariantChecker,
 };
 use crate::{
     history::{Digest, Mark, Moment, NodeId, Operation, TimedMark},

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1::{self, TargetKind};
 
-use super::above::with_ancestors;
+use super::ancestors::with_ancestors;
 use crate::key;
 use crate::limits::SESSIONS_ABOVE_MAX;
 use crate::row::TargetRow;

@@ -3,7 +3,7 @@
 use proofline_proto::v1;
 use v1::event::Body;
 
-use super::{SECOND_NS, add, touching};
+use super::{SECOND_NS, accesses, add};
 use crate::act::EventSummary;
 use crate::event::is_identifier;
 use crate::fact_rows::{CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow};
@@ -61,7 +61,7 @@ impl SessionState {
         }
         let above = load_ancestors(writes, claim, agent, &traits.above)?;
         if was_alone && !above.is_empty() {
-            touching::reach_from_below(writes, &key, &above)?;
+            accesses::reach_from_below(writes, &key, &above)?;
         }
         Ok(Some(Self { key, counts, known, ancestors: above, now: ledger.log.now(), slot }))
     }

@@ -9,10 +9,10 @@ use super::commitment::CommitmentAt;
 use super::list::{Leaves, ListHead};
 use super::map::{self, Leaf};
 use super::pending::PendingRows;
-use crate::carried::{RecentKeys, collect_postings};
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::key;
+use crate::postings::{RecentKeys, collect_postings};
 use crate::row;
 use crate::store::{Change, Changes, Store, StoreFault, Table};
 

@@ -18,7 +18,7 @@ use crate::entry_keys::{EdgeKind, Key, ParsedEntry};
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::limits::LINEAGE_STATES_MAX;
-use crate::question::{QuestionProblem, check_question};
+use crate::query::{QuestionProblem, check_question};
 use crate::reads::listing;
 use crate::store::{Store, StoreFault, Table};
 

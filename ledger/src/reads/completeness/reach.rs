@@ -3,10 +3,10 @@
 use proofline_proto::v1;
 
 use super::index::indexed_commitment;
-use crate::carried::carries_keys;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
-use crate::question::{QuestionProblem, check_question};
+use crate::postings::carries_keys;
+use crate::query::{QuestionProblem, check_question};
 use crate::store::{Store, StoreFault};
 
 /// How much of the log a key query can cover.

@@ -12,10 +12,9 @@ use prost::Message as _;
 
 use super::{
     AdmissionResult, RequestFile, answer, ensure_no_name_twice,
-    founding::{grants, operator},
-    policy,
-    replacing::{self, NewNode},
-    write_answer,
+    new_log::{grants, operator},
+    new_node::{self, NewNode},
+    policy, write_answer,
 };
 use crate::{
     arguments::{AdmitArguments, VantageName},
@@ -57,7 +56,7 @@ pub(super) async fn admit(files: &mut [RequestFile], arguments: &AdmitArguments,
     if let Some((replacement, AdmissionResult::Admitted { answer, fingerprint })) =
         replacement.as_ref().zip(outcomes.iter().find(|it| matches!(it, AdmissionResult::Admitted { .. })))
     {
-        replacing::wait(replacement, answer, fingerprint, connection).await?;
+        new_node::wait(replacement, answer, fingerprint, connection).await?;
     }
     Ok(outcomes)
 }

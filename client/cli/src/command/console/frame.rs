@@ -10,7 +10,7 @@ use super::{
     shell::CommandLine,
     visit::RequestContext,
 };
-use crate::{exit::Exit, own};
+use crate::{exit::Exit, identity};
 
 const MENU: [(&str, &str); 8] = [
     ("/", "Now"),
@@ -175,7 +175,7 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
 
 fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
     let path = &at.connection().profile.path;
-    let profile = std::path::absolute(path).ok().filter(|_| own::profile().as_ref() != Some(path)).unwrap_or_default();
+    let profile = std::path::absolute(path).ok().filter(|_| identity::profile().as_ref() != Some(path)).unwrap_or_default();
     html! {
         footer {
             @if !lines.is_empty() {

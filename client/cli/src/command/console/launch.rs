@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use maud::{DOCTYPE, PreEscaped, html};
 use tempfile::NamedTempFile;
 
-use crate::own;
+use crate::identity;
 
 pub(super) struct LaunchFile {
     pub(super) port: u16,
@@ -23,7 +23,7 @@ pub(super) struct LaunchFile {
 }
 
 pub(super) fn directory() -> PathBuf {
-    env::var_os("XDG_RUNTIME_DIR").map_or_else(own::directory, |runtime| Path::new(&runtime).join("proofline"))
+    env::var_os("XDG_RUNTIME_DIR").map_or_else(identity::directory, |runtime| Path::new(&runtime).join("proofline"))
 }
 
 fn path(directory: &Path, port: u16, ending: &str) -> PathBuf {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     arguments::{DirectionName, KeyArguments, ScopeArguments, WindowBound},
-    command::{lineage, question},
+    command::{lineage, query},
     exit::Exit,
 };
 
@@ -138,7 +138,7 @@ impl<S: Screen> View<S> {
     /// Runs a lineage query, and shows each page once it is verified.
     pub(super) async fn trace(&self, part: fn(&mut S) -> &mut LiveLineage, query: &QueryParams) -> Result<()> {
         let (keys, reach) = arguments(&self.tenant, query)?;
-        let question = question::of_keys(&keys, &reach)?;
+        let question = query::of_keys(&keys, &reach)?;
         let starts = question.starts.iter().filter_map(EntryKey::parse).collect();
         self.update(|screen| *part(screen) = LiveLineage { starts, question: question.clone(), ..LiveLineage::default() });
         let traced = lineage::trace(question, reach.purpose, self.connection(), |page, _| {

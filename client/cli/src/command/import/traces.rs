@@ -8,7 +8,7 @@ use proofline_verifier::escape;
 use serde_json::json;
 
 use super::reader::{EventOwner, FirstRelease, ImportItem, ImportReader, ReadSummary};
-use crate::{arguments::OtlpArguments, command::summary::row, input::InputProblem, otlp::incoming::TraceStream};
+use crate::{arguments::OtlpArguments, command::summary::row, input::InputProblem, otlp::trace_stream::TraceStream};
 
 /// Limit of skipped span kinds that are named.
 const KINDS_MAX: usize = 8;

@@ -14,7 +14,6 @@ use prost::Message as _;
 use super::{is_unconfirmed, lost_entries, verifier_key};
 use crate::{
     arguments::{SignerFile, SigningArguments},
-    asking,
     command::{
         agent, collector, containment, incident, operator, role,
         signing::{signatories, submit_for},
@@ -23,6 +22,7 @@ use crate::{
     connection::Connection,
     describe,
     output::{CommandOutput, facts},
+    prompt,
 };
 
 pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<CommandOutput> {
@@ -33,7 +33,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Com
     let by = signers.iter().map(SignerFile::load).collect::<Result<Vec<_>>>()?;
     if !yes && !by.is_empty() {
         anstream::eprintln!("{shown}");
-        ensure!(asking::confirm("End this log for good?", "check the order above, then give --yes")?, "not signed");
+        ensure!(prompt::confirm("End this log for good?", "check the order above, then give --yes")?, "not signed");
     }
     by.iter().try_for_each(|signatory| command.sign(signatory))?;
     let next = if command.is_signed_by_enough() {
@@ -79,7 +79,7 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &SigningArgument
     show_in_force(connection).await;
     anstream::eprintln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
-    ensure!(yes || asking::confirm(question, "check the lists above, then give --yes")?, "not confirmed");
+    ensure!(yes || prompt::confirm(question, "check the lists above, then give --yes")?, "not confirmed");
     submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection).await
 }
 

@@ -2,7 +2,7 @@
 
 use proofline_proto::v1::{self, entry_core::Body as Recorded};
 
-use super::altering::MutationContext;
+use super::context::MutationContext;
 use crate::{
     checks::EntryBody,
     history::{Answer, Moment, Outcome, Ruling},

@@ -1,6 +1,6 @@
 //! Mutations of requests and responses.
 
-use super::altering::MutationContext;
+use super::context::MutationContext;
 use crate::{
     checks::EntryBody,
     history::{Action, Answer, BatchId, Fault, LaneHead, Moment, Nonce, Outcome, Ruling},

@@ -2,7 +2,7 @@
 
 use proofline_proto::v1::entry_core::Body as Recorded;
 
-use super::altering::{MutationContext, alter_event, rewritten};
+use super::context::{MutationContext, alter_event, rewritten};
 use crate::{
     checks::{EntryBody, RunIndex},
     history::{Action, Answer, Fault, FaultEvidence, FaultId, FaultRecord, Installed, Moment},

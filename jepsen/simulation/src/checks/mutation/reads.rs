@@ -1,6 +1,6 @@
 //! Mutations of reads, streams, checkpoints and proofs.
 
-use super::altering::MutationContext;
+use super::context::MutationContext;
 use crate::history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Moment, Observation, Observed, Outcome};
 
 fn entries_read(answer: Option<&Answer>) -> bool {

@@ -1,6 +1,6 @@
 //! Mutations of timing and memory use.
 
-use super::{altering::MutationContext, log::fault};
+use super::{context::MutationContext, log::fault};
 use crate::history::{Action, Fault, Mark, Moment, NodeId, TimedMark};
 
 /// Delays everything after `from`.

@@ -6,7 +6,7 @@ use proofline_ledger::{EntryIndex, Outcome as Applied, listing};
 use proofline_proto::{peer::item::Item, v1, v1::command::Action as Command};
 use prost::Message as _;
 
-use super::{EPOCH_NS, NODES, ORIGIN, RunGenerator, TENANT, writing::SyntheticLane};
+use super::{EPOCH_NS, NODES, ORIGIN, RunGenerator, TENANT, writes::SyntheticLane};
 use crate::history::{Action, Answer, Nonce};
 
 impl RunGenerator {

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{ApiError, AuthorizationResponse, ErrorCode},
     event::now_s,
     fault::{Fault, FaultCause},
-    questions::PendingApproval,
-    records::{RelayStore, WriteOp},
+    open_requests::PendingApproval,
     request::OutcomeReport,
+    response::{ApiError, AuthorizationResponse, ErrorCode},
+    store::{RelayStore, WriteOp},
 };
 
 /// A stored authorization response, and the outcome of the call.

@@ -11,8 +11,8 @@ use proofline_ledger::limits::ID_BYTES_MAX;
 use proofline_proto::v1;
 
 use crate::{
-    dialects::{Dialect, acts::SpanRole, fields::Field},
-    moment::{SpanPhase, event_id},
+    dialects::{Dialect, fields::Field, roles::SpanRole},
+    phase::{SpanPhase, event_id},
     raw::SpanSide,
     span::Span,
     tree::SpanTree,

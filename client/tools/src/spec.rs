@@ -9,7 +9,7 @@ use thiserror::Error;
 use crate::{
     condition::Condition,
     enums,
-    place::{JsonPath, PathRoot, Template},
+    json_path::{JsonPath, PathRoot, Template},
 };
 
 /// The description of one tool.

@@ -3,9 +3,9 @@
 //! Requests are idempotent: a caller may retry under the same id at any time, also after a crash of either side, and gets the same
 //! response. Allowed requests are recovered from the lanes' journals; other responses are written to the relay's disk before they are sent.
 
-mod attempt;
-mod phrase;
-mod remembered;
+mod action_retry;
+mod idempotency;
+mod messages;
 
 use std::{
     slice,
@@ -24,16 +24,16 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use self::remembered::IdempotencyRecord;
-pub(crate) use self::remembered::stored_outcome;
+use self::idempotency::IdempotencyRecord;
+pub(crate) use self::idempotency::stored_outcome;
 use crate::{
-    answer::{ApiError, AuthorizationResponse, Durability, ErrorCode},
     caller::Caller,
     event::{PreparedIntent, fingerprint, now_ns, now_s, prepare_intent, request_id},
     fault::Fault,
-    questions::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
-    records::WriteOp,
+    open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
     request::{self, AuthorizationRequest, OutcomeReport},
+    response::{ApiError, AuthorizationResponse, Durability, ErrorCode},
+    store::WriteOp,
     tenant::Tenant,
 };
 
@@ -153,21 +153,21 @@ impl Tenant {
         self.observe(slice::from_ref(&pending.event));
         match proposed {
             Ok(ProposalResult::Allowed(permit)) => {
-                let answer = phrase::allowed(&pending.id, permit.decided());
+                let answer = messages::allowed(&pending.id, permit.decided());
                 let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
                 // After a crash the lane's journal has it too.
                 self.store.write_best_effort(vec![record.write(pending.key)]).await;
                 Ok(RequestState::Running(answer, self.run(Authorization::Permit(permit), pending.call)))
             }
             Ok(ProposalResult::Denied(decided)) => {
-                let answer = phrase::denied(&pending.id, &decided);
+                let answer = messages::denied(&pending.id, &decided);
                 self.store
                     .put_idempotency_record(pending.key, IdempotencyRecord::new(pending.fingerprint, answer.clone()).encode(), now_s())
                     .await?;
                 Ok(RequestState::Completed(answer))
             }
             Ok(ProposalResult::ApprovalNeeded(decided)) => {
-                let answer = phrase::approval_needed(&pending.id, &decided);
+                let answer = messages::approval_needed(&pending.id, &decided);
                 let waits = PendingApproval::new(decided.index, &pending);
                 let record =
                     IdempotencyRecord { waits: Some(waits.clone()), ..IdempotencyRecord::new(pending.fingerprint, answer.clone()) };
@@ -176,7 +176,7 @@ impl Tenant {
             }
             // Once the person has signed in, the same request gets a different verdict.
             Ok(ProposalResult::StepUpNeeded(decided)) => {
-                Ok(RequestState::Retryable(phrase::step_up(&pending.id, &decided, &self.config.sign_in)))
+                Ok(RequestState::Retryable(messages::step_up(&pending.id, &decided, &self.config.sign_in)))
             }
             Ok(ProposalResult::Rejected(decided)) => Err(ApiError::rejected(decided.index, &decided.receipt)),
             Err(ProposeError::Append(AppendError::EventTooLarge { bytes, .. })) => {
@@ -230,7 +230,7 @@ impl Tenant {
                 reason: "the ledger was unreachable: the call ran without a verdict".to_owned(),
             }))
         });
-        let answer = phrase::unavailable(&pending.id);
+        let answer = messages::unavailable(&pending.id);
         let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
         self.enqueue(&[intent.clone(), decision], vec![record.write(pending.key)]).await?;
         Ok(RequestState::Running(answer, self.run(Authorization::FailOpen(Box::new(intent)), pending.call)))
@@ -278,7 +278,7 @@ impl Tenant {
         wait: bool,
     ) -> Result<Durability, ApiError> {
         let key = request_id(caller, id);
-        let digest = remembered::digest(&report);
+        let digest = idempotency::digest(&report);
         let open = match self.find_request(&key, None)? {
             RequestLookup::Open(open) => open,
             RequestLookup::Completed(remembered) => return remembered.check_repeated_outcome(&digest).map(|()| Durability::OnDisk),
@@ -357,7 +357,7 @@ impl Tenant {
             let key = event.correlation.as_ref().map_or_else(String::new, |it| it.request_id.clone());
             let remembered = IdempotencyRecord::read(&self.store, &key)?;
             let id = key.split_once('/').map_or("", |(_, id)| id);
-            let answer = remembered.map_or_else(|| phrase::allowed(id, permit.decided()), |it| it.answer);
+            let answer = remembered.map_or_else(|| messages::allowed(id, permit.decided()), |it| it.answer);
             let run = self.run(Authorization::Permit(permit), None);
             self.open_request(&key, fingerprint(&event), RequestState::Running(answer, run));
         }

@@ -12,9 +12,9 @@ use super::{
     WorkloadContext,
     attempt::{append_action, appended},
     collector::{BatchOutcome, Collector},
-    definite::write_outcome,
-    governing::RegisteredLane,
-    reach::NodeConnection,
+    connections::NodeConnection,
+    definite_errors::write_outcome,
+    identities::RegisteredLane,
 };
 use crate::history::{DetachedOperation, Outcome, Way};
 

@@ -8,11 +8,11 @@ use std::{
 use proofline_proto::v1;
 
 use crate::{
-    answer::{ApiError, AuthorizationResponse, Verdict},
     caller::Caller,
     event::{now_ns, now_s, prepare_intent, request_id},
-    questions::RequestState,
+    open_requests::RequestState,
     request::{self, AuthorizationRequest},
+    response::{ApiError, AuthorizationResponse, Verdict},
     tenant::Tenant,
 };
 

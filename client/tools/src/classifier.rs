@@ -9,12 +9,12 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     condition::CallClassification,
-    form::{AmountSpec, Comparison, CountLimit, ToolResource, ToolSpec},
+    json_path::{CallValues, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     name,
-    place::{CallValues, JsonPath, PathRoot, SubjectMapper},
     pseudonym::Pseudonyms,
     shell,
+    spec::{AmountSpec, Comparison, CountLimit, ToolResource, ToolSpec},
 };
 
 /// A tool call, as an agent makes it.

@@ -9,10 +9,10 @@ use axum::{
 
 use super::keys::{client, secure};
 use crate::{
-    answer::{ApiError, ErrorCode},
     caller::token,
     config::IdentityTeamConfig,
     request::SignInRequest,
+    response::{ApiError, ErrorCode},
 };
 
 /// A client of the identity team's relay.

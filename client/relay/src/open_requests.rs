@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::answer::{ApiError, AuthorizationResponse};
+use crate::response::{ApiError, AuthorizationResponse};
 
 /// The authorization requests that are not completed.
 #[derive(Debug, Default)]

@@ -25,9 +25,9 @@ use super::{
 };
 use crate::{
     Relay,
-    answer::ApiError,
     caller::RequestOrigin,
     otlp::grpc::{message, refusal, reply},
+    response::ApiError,
 };
 
 const CHECK_REQUEST: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";

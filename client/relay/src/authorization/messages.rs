@@ -3,7 +3,7 @@
 use proofline_client::ProposalDecision;
 use proofline_proto::v1::{self, FindingKind};
 
-use crate::answer::{AuthorizationResponse, Finding, Verdict};
+use crate::response::{AuthorizationResponse, Finding, Verdict};
 
 fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse {
     let go = matches!(verdict, Verdict::Allow | Verdict::Unavailable);

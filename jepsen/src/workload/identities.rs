@@ -20,8 +20,8 @@ use tonic::Status;
 use super::{
     WorkloadConfig, WorkloadContext, WorkloadError, WorkloadShape,
     attempt::timed,
-    definite::{refusal_of, write_outcome},
-    reach::{NodeConnection, NodeConnections},
+    connections::{NodeConnection, NodeConnections},
+    definite_errors::{refusal_of, write_outcome},
 };
 use crate::history::{Action, Actor, Answer, Digest, Nonce, Outcome};
 

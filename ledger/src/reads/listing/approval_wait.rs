@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::{entry_core, event};
 
-use super::deciding::recorded_at;
+use super::decisions::recorded_at;
 use crate::entry;
 use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;
