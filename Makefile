@@ -55,7 +55,7 @@ acceptance: outside frameworks jepsen-long ## the suites that are long or instal
 
 frameworks: build-tests ## test the Python package, the relay and the import with agents of real frameworks
 	cargo test --workspace --no-fail-fast -- acceptance::
-	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/traces/tests/frameworks/environment.sh)" \
+	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/otlp/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
 outside: build-tests ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)

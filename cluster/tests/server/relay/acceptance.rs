@@ -22,7 +22,7 @@ fn tools(session: &Value) -> Vec<String> {
 /// Returns the command that runs real agents, whose exporter has the relay's address and nothing else.
 fn agents(relayed: &Relayed, out: &Path) -> Command {
     let token = fs::read_to_string(&relayed.relay.token).unwrap();
-    let run = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../client/traces/tests/frameworks/run.sh");
+    let run = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../client/ingest/otlp/tests/frameworks/run.sh");
     let mut command = Command::new(run);
     command.args(["langchain", "opentelemetry"]).arg(out);
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}/otlp/{}", relayed.relay.address, token.trim()));

@@ -9,7 +9,7 @@ use proofline_tools::ToolMap;
 use serde_json::{Value, json};
 
 const SESSION: &str = include_str!("session.txt");
-const RULES: &str = concat!(include_str!("../../../rules/proofline.cedar"), "\n", include_str!("../../../rules/coding-agents.cedar"));
+const RULES: &str = concat!(include_str!("../../../../rules/proofline.cedar"), "\n", include_str!("../../../../rules/coding-agents.cedar"));
 /// Monday, the second of March 2026, at noon.
 const NOON: u64 = 1_772_452_800_000_000_000;
 const SECOND: u64 = 1_000_000_000;

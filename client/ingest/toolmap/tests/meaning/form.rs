@@ -29,7 +29,7 @@ fn what_is_wrong_with_a_map_is_named_with_its_place() {
 
 #[test]
 fn the_map_of_the_airline_is_one() {
-    include_str!("../../../rules/airline-tools.toml").parse::<ToolMap>().unwrap();
+    include_str!("../../../../rules/airline-tools.toml").parse::<ToolMap>().unwrap();
 }
 
 #[test]

@@ -8,15 +8,15 @@ use serde::Deserialize;
 use crate::{condition::Condition, name, spec::ToolSpec};
 
 /// Conditions that hold for every shell and every file.
-const CONDITIONS: &str = include_str!("../../rules/tools/conditions.toml");
+const CONDITIONS: &str = include_str!("../../../rules/tools/conditions.toml");
 /// Tools of MCP servers that many people run.
-const SERVERS: &str = include_str!("../../rules/tools/servers.toml");
+const SERVERS: &str = include_str!("../../../rules/tools/servers.toml");
 
 /// The maps that are shipped, by name.
 const SHIPPED: [(&str, &str); 4] = [
-    ("claude-code", include_str!("../../rules/tools/claude-code.toml")),
-    ("codex", include_str!("../../rules/tools/codex.toml")),
-    ("gemini-cli", include_str!("../../rules/tools/gemini-cli.toml")),
+    ("claude-code", include_str!("../../../rules/tools/claude-code.toml")),
+    ("codex", include_str!("../../../rules/tools/codex.toml")),
+    ("gemini-cli", include_str!("../../../rules/tools/gemini-cli.toml")),
     ("mcp-servers", ""),
 ];
 
