@@ -92,12 +92,12 @@ package: ## write a tarball, a Debian package and a container image
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
 	cargo build --release $(PROGRAMS)
 	verifier/page/build.sh release
-	node/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
+	cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
 
 package-test: build wasm ## install the development build as a package into an empty root, and run three nodes there
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
-	DPKG_DEB_COMPRESSOR_TYPE=none node/package/build.sh $(CARGO_TARGET_DIR)/debug $(VERSION) $(CARGO_TARGET_DIR)/package-test
-	node/package/check.sh $(CARGO_TARGET_DIR)/package-test
+	DPKG_DEB_COMPRESSOR_TYPE=none cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/debug $(VERSION) $(CARGO_TARGET_DIR)/package-test
+	cluster/deploy/package/check.sh $(CARGO_TARGET_DIR)/package-test
 
 jepsen: setup ## break a cluster of real processes for five minutes, needs root (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen

@@ -2,20 +2,20 @@
 # Lints and type-checks the scripts of the console and the verifier's page, and tests both in Chromium.
 #
 #   .ci/browser.sh PROGRAMS            the directory with the programs and proofline-verify.html
-#   .ci/browser.sh PROGRAMS size.js    runs one script of cluster/browser instead
+#   .ci/browser.sh PROGRAMS size.js    runs one script of cluster/e2e/browser instead
 #
 # With PROOFLINE_SCREENSHOTS=DIRECTORY, the tests leave a picture of every screen there.
 set -euo pipefail
 PROOFLINE_PROGRAMS="$(realpath "$1")"
 PROOFLINE_SOURCES="$(cd "$(dirname "$0")/.." && pwd)"
 export PROOFLINE_PROGRAMS PROOFLINE_SOURCES
-cd "$PROOFLINE_SOURCES/cluster/browser"
-tools="$(../../.ci/npm-tools.sh)"
+cd "$PROOFLINE_SOURCES/cluster/e2e/browser"
+tools="$(../../../.ci/npm-tools.sh)"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
 cp ./*.js ./*.json "$work"
-install -D -t "$work/shipped" ../../client/cli/src/command/console/static/live.js ../../verifier/page/page.js
+install -D -t "$work/shipped" ../../../client/cli/src/command/console/static/live.js ../../../verifier/page/page.js
 ln -s "$tools/node_modules" "$work/node_modules"
 cd "$work"
 if [ $# -gt 1 ]; then

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Lints the suites that outside.sh runs, and type-checks the receiver that is shipped with them.
 set -euo pipefail
-cd "$(dirname "$0")/../cluster"
-ruff="$(../.ci/python-tools.sh)/ruff"
+cd "$(dirname "$0")/../cluster/deploy"
+ruff="$(../../.ci/python-tools.sh)/ruff"
 "$ruff" check --no-cache receivers monitoring kubernetes
 "$ruff" format --no-cache --check receivers monitoring kubernetes
 
 cd receivers
-tools="$(../../.ci/npm-tools.sh)"
+tools="$(../../../.ci/npm-tools.sh)"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 cp -r . "$work"

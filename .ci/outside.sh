@@ -3,11 +3,11 @@
 #
 #   .ci/outside.sh PROGRAMS SUITE [ARGUMENTS OF PYTEST]
 #
-# PROGRAMS is the directory with the programs. SUITE is a directory in cluster/ with a requirements.txt.
+# PROGRAMS is the directory with the programs. SUITE is a directory in cluster/deploy/ with a requirements.txt.
 set -euo pipefail
 PROOFLINE_PROGRAMS="$(realpath "$1")"
 export PROOFLINE_PROGRAMS PYTHONDONTWRITEBYTECODE=1
-cd "$(dirname "$0")/../cluster/$2"
+cd "$(dirname "$0")/../cluster/deploy/$2"
 tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-suites/$(sha256sum requirements.txt | cut -c1-16)"
 if [ ! -e "$tools/installed" ]; then
   echo "installing the Python packages of $PWD"

@@ -10,7 +10,6 @@ mod plan;
 mod port;
 mod processes;
 mod relay;
-pub mod witness;
 
 pub use plan::{ISSUER, OPERATORS, ORIGIN, OutletKeyKind, Plan, PlannedNode, TENANT, TRUST_DOMAIN, Tls, spiffe};
 pub use port::Port;

@@ -13,7 +13,7 @@ const QUESTIONS: [(&str, &str); 5] = [
     ("Is it stopped?", "proofline containment list"),
 ];
 
-/// Every command once. `node/package/manual.sh` finds the commands below headings that begin with "Commands".
+/// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Commands to look things up", &["console", "session", "lineage", "blast-radius", "review", "entry", "tail", "unresolved"]),
     ("Commands to respond to an incident", &["contain", "containment", "incident", "hold", "outlet"]),

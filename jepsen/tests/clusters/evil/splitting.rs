@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use ed25519_dalek::SigningKey;
 use proofline_client::{Client, Comparison, HeldCheckpoints, HeldError, Profile, RetryPolicy};
-use proofline_cluster::witness::{CosignError, Witness};
 use proofline_proto::v1;
 use proofline_verifier::Policy;
+use proofline_witness::{CosignError, Witness};
 
 use super::world::{EVIL, EvilCluster, HONEST};
 

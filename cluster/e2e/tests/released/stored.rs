@@ -1,0 +1,213 @@
+//! A node directory, journals and profiles that an earlier release wrote: they open as they are, and the ledger goes on.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use proofline_cluster::{Binaries, Cluster, Plan};
+use serde_json::Value;
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::{Release, Said, Version, lacks, say, succeed, today};
+
+/// Questions that write nothing, so that each program is asked about the same log.
+const QUESTIONS_V0_1: [&str; 27] = [
+    "status",
+    "checkpoint",
+    "session list",
+    "session show run-42",
+    "session show run-43",
+    "session show airline-000-0",
+    "entry 0",
+    "entry 12",
+    "entry 2587",
+    "collector list",
+    "collector head gateway",
+    "agent list",
+    "containment list --released",
+    "containment effect 1",
+    "incident list",
+    "hold list",
+    "purpose list",
+    "server list",
+    "tool list",
+    "outlet list",
+    "approval list",
+    "unresolved",
+    "retention show",
+    "rules show",
+    "payload erasure --subject 00u9 --issuer https://idp.acme.example",
+    "tail --from 0 --once",
+    "replay",
+];
+/// Under apply version 2 a read is recorded in the log, so none of these is about the whole log.
+const QUESTIONS_V0_2: [&str; 18] = [
+    "session list",
+    "session show run-42",
+    "session show run-43",
+    "session show airline-000-0",
+    "entry 0",
+    "entry 606",
+    "entry 1000000000005",
+    "collector list",
+    "collector head gateway",
+    "agent list",
+    "operator list",
+    "role list",
+    "containment list --released",
+    "incident list",
+    "purpose list",
+    "approval list --all",
+    "log list",
+    "rules show",
+];
+/// What a restart changes: who leads, and what was signed when.
+const MAY_DIFFER: [&str; 10] =
+    ["leader_id", "term", "role", "applied_log_index", "clock_offset_ms", "checkpoint", "cosigners", "comparison", "reached", "payloads"];
+
+/// The development cluster that a release left. Its ports are fixed, so one test at a time has it.
+pub(crate) struct StoredCluster {
+    pub(crate) plan: Plan,
+    pub(crate) release: Release,
+    _ports: MutexGuard<'static, ()>,
+}
+
+impl StoredCluster {
+    /// Unpacks it, with other archives of the release beside it.
+    pub(crate) async fn unpack(version: Version, beside: &[&str]) -> Self {
+        static PORTS: [Mutex<()>; 2] = [const { Mutex::const_new(()) }; 2];
+        let release = version.unpack(&[&["cluster"], beside].concat());
+        Self { plan: Plan::load(&release.path("cluster")).unwrap(), release, _ports: PORTS[version as usize].lock().await }
+    }
+
+    pub(crate) async fn start(&self, binaries: Binaries) -> Cluster {
+        let mut cluster = Cluster::of(self.plan.clone(), binaries);
+        cluster.start_all().await.unwrap();
+        cluster
+    }
+
+    /// Prepares a command line, whose words hold no spaces, in the directory above the cluster.
+    pub(crate) fn command(&self, program: &Path, line: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(line.split(' ')).args(["--output", "json", "--profile"]).arg(self.plan.profile("admin"));
+        command.env("PROOFLINE_TENANT", "acme").current_dir(self.release.path(""));
+        command
+    }
+
+    pub(crate) fn ask(&self, program: &Path, line: &str) -> Said {
+        say(&mut self.command(program, line))
+    }
+
+    /// Runs a command of today that is to succeed, and returns its answer.
+    #[track_caller]
+    pub(crate) fn answer(&self, line: &str) -> Value {
+        succeed(&mut self.command(&today("proofline"), line)).json().remove(0)
+    }
+}
+
+/// Returns what `new` fails to say of what `old` said to the same question.
+fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<String> {
+    let (before, now) = (Value::from(old.json()), Value::from(new.json()));
+    let also = match (version, question) {
+        (Version::V0_1, "status") => &["version"][..],
+        (Version::V0_1, _) => &[],
+        // Under apply version 2, reading makes the log grow.
+        (Version::V0_2, _) => &["checkpoint_size"],
+    };
+    let mut lacking = lacks(&before, &now, &[&MAY_DIFFER, also].concat());
+    if old.code != new.code {
+        lacking.push(format!("ended with {:?}, ends with {:?}: {}", old.code, new.code, new.err));
+    }
+    lacking.into_iter().map(|lack| format!("{question}: {lack}")).collect()
+}
+
+/// Writes an event file, and returns what the collector of the release was told about it.
+fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Value {
+    let file = release.path("event.jsonl");
+    let event = serde_json::json!({
+        "session": { "session_id": session },
+        "attribution": { "initiator": { "kind": "human", "subject": "00u1" }, "agent": { "agent_id": "billing-01" } },
+        "action_intent": { "verb": "tool_call", "tool": { "name": "refund" } },
+    });
+    fs::write(&file, event.to_string()).unwrap();
+    let mut command = Command::new(program);
+    command.arg("append").arg(&file).args(["--collector", "gateway", "--tenant", "acme", "--output", "json", "--key"]);
+    command.arg(release.collector_key()).arg("--profile").arg(plan.profile("admin"));
+    let said = say(&mut command);
+    assert_eq!(said.code, Some(0), "{}", said.err);
+    said.json().remove(0)
+}
+
+/// The release imported these runs, and its journal says so: none comes in again.
+fn assert_knows_its_imports(stored: &StoredCluster) {
+    let version = stored.release.version;
+    let (traces, tools, events): (_, Option<PathBuf>, _) = match version {
+        Version::V0_1 => (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/data/airline-otlp.jsonl.gz"), None, 2_000),
+        Version::V0_2 => (version.file("traces.jsonl.gz"), Some(version.file("airline-tools.toml")), 500),
+    };
+    let mut command = stored.command(&today("proofline"), "import otlp --issuer https://idp.airline.example --collector gateway");
+    command.arg(traces).arg("--key").arg(stored.release.collector_key());
+    command.args(tools.iter().flat_map(|tools| [Path::new("--tools"), tools]));
+    let summary = &succeed(&mut command).json()[0]["summary"];
+    assert_eq!(summary["appended"], "0", "{summary}");
+    assert!(summary["known"].as_str().unwrap().parse::<u64>().unwrap() > events, "{summary}");
+}
+
+for_each_release!(async a_cluster_of_the_release_opens_whole_and_goes_on);
+async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
+    let stored = StoredCluster::unpack(version, &[]).await;
+    let old = version.program("proofline");
+    let questions: &[&str] = match version {
+        Version::V0_1 => &QUESTIONS_V0_1,
+        Version::V0_2 => &QUESTIONS_V0_2,
+    };
+
+    let mut cluster = stored.start(Binaries::in_directory(version.programs())).await;
+    let before: Vec<Said> = questions.iter().map(|question| succeed(&mut stored.command(&old, question))).collect();
+    let size: u64 = stored.answer("checkpoint")["size"].as_str().unwrap().parse().unwrap();
+    cluster.stop_all().await.unwrap();
+
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    for program in [&old, &today("proofline")] {
+        let asked = questions.iter().zip(&before);
+        let lacking: Vec<_> =
+            asked.flat_map(|(question, said)| difference(version, question, said, &stored.ask(program, question))).collect();
+        assert!(lacking.is_empty(), "{} lacks what it was told before: {lacking:#?}", program.display());
+    }
+
+    // The journals lie beside the profile: both programs go on in the lane that is there.
+    for (program, session) in [(today("proofline"), "run-new"), (old, "run-old")] {
+        let told = append(&program, &stored.release, &stored.plan, session);
+        assert_eq!((&told["summary"]["appended"], &told["summary"]["earlier_batches"]), (&"1".into(), &"0".into()), "{told}");
+        assert!(told["summary"]["first_index"].as_str().unwrap().parse::<u64>().unwrap() >= size, "{told}");
+    }
+    assert_knows_its_imports(&stored);
+    stored.answer("replay");
+    match version {
+        Version::V0_1 => assert_erased_stays_erased(&stored),
+        Version::V0_2 => assert_answers_as_recorded(&stored),
+    }
+    cluster.stop_all().await.unwrap();
+}
+
+fn assert_answers_as_recorded(stored: &StoredCluster) {
+    let recorded = |name| serde_json::from_slice::<Value>(&fs::read(Version::V0_2.file(name)).unwrap()).unwrap();
+    let session = stored.answer("session show run-42");
+    assert_eq!(lacks(&recorded("session-run-42.json"), &session, &["checkpoint_size"]), [""; 0]);
+    // The request expires a day after it was made, and is then listed only among all.
+    let mut approvals = stored.answer("approval list --all");
+    approvals["approvals"].as_array_mut().unwrap().retain(|approval| approval["session_id"] == "run-42");
+    assert_eq!(lacks(&recorded("approvals.json"), &approvals, &["live"]), [""; 0]);
+}
+
+fn assert_erased_stays_erased(stored: &StoredCluster) {
+    let read = stored.ask(&today("proofline"), "payload get 2603 --name prompt --out prompt.txt");
+    assert_eq!((read.code, &read.json()[0]["erased_by"]), (Some(1), &"2605".into()), "{read:?}");
+    assert!(!stored.release.path("prompt.txt").exists());
+    // Also when somebody who kept the content hands it over again.
+    let put =
+        say(stored.command(&today("proofline"), "payload put --index 2603 --collector gateway").arg(Version::V0_1.file("erased.jsonl")));
+    assert!(put.code == Some(1) && put.err.contains("erased"), "{put:?}");
+}

@@ -1,0 +1,269 @@
+//! Gateways that ask before they act, on three nodes: the one of the client library's examples, and the one of the page for collectors.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+    sync::atomic::{AtomicU32, Ordering},
+    time::{Duration, Instant},
+};
+
+use proofline_client::{ProposalResult, write_key};
+use proofline_cluster::{Binaries, TENANT};
+use proofline_proto::v1::{self, ApprovalState};
+use tokio::process::Command;
+use tonic::Code;
+
+use crate::{
+    containment::leader,
+    forgetting::reason,
+    rules::{Governed, intent},
+};
+
+#[path = "../../../../client/lib/examples/gateway.rs"]
+#[allow(dead_code, clippy::print_stdout, clippy::print_stderr)]
+mod gateway;
+
+use gateway::{Call, Gateway, NotRun};
+
+const RULES: &str = r#"
+@id("no-drop") @containment("deny") @severity("high")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "drop" };
+
+@id("refunds") @containment("require_approval") @severity("high")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };
+"#;
+const WITHIN: Duration = Duration::from_secs(60);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// A governed cluster, and a collector with a profile, a key file and journals as `proofline join` leaves them.
+struct Guarded {
+    governed: Governed,
+    key: PathBuf,
+}
+
+impl Guarded {
+    async fn found() -> Self {
+        let governed = Governed::found().await;
+        fs::write(&governed.rules, RULES).unwrap();
+        governed.activate();
+        let collector = governed.world.collector("gateway").await;
+        let profile = governed.world.plan().profile("gateway");
+        let key = profile.with_file_name("gateway.signing-key.pem");
+        write_key(&key, &collector.key).unwrap();
+        let own = format!(
+            "\n[collector]\nid = \"gateway\"\nkey = \"gateway.signing-key.pem\"\ntenant = \"{TENANT}\"\nvantage = \"gateway-observed\"\n"
+        );
+        fs::write(&profile, fs::read_to_string(&profile).unwrap() + &own).unwrap();
+        Self { governed, key }
+    }
+
+    fn profile(&self) -> PathBuf {
+        self.governed.world.plan().profile("gateway")
+    }
+
+    fn gateway(&self) -> Gateway {
+        Gateway::open(&self.profile(), "gateway", &self.key, TENANT, &self.profile().with_file_name("journals")).unwrap()
+    }
+
+    async fn kill_the_leader(&mut self) {
+        let led = leader(&self.governed.world).await;
+        self.governed.world.cluster.kill(led).unwrap();
+    }
+
+    /// Waits until somebody asks for an approval, and returns the entry.
+    async fn asked(&self) -> String {
+        let until = Instant::now() + WITHIN;
+        loop {
+            let waiting = self.governed.done(&["approval", "list", "--tenant", TENANT]);
+            if let Some(asked) = waiting["approvals"][0]["intent_index"].as_str() {
+                return asked.to_owned();
+            }
+            assert!(Instant::now() < until, "nobody asks");
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    fn grant(&self, intent: &str) {
+        let signer = self.governed.signer("rita");
+        self.governed.done(&["approval", "grant", intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+    }
+
+    /// Waits until a node knows of so many intents that were allowed and have no outcome.
+    async fn unresolved(&self, expected: usize) {
+        let until = Instant::now() + WITHIN;
+        let count = || self.governed.done(&["unresolved", "--tenant", TENANT])["intents"].as_array().unwrap().len();
+        while count() != expected {
+            assert!(Instant::now() < until, "{} intents are unresolved", count());
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+}
+
+fn call(tool: &str) -> Call {
+    Call {
+        session: "run-42".to_owned(),
+        agent: "billing-01".to_owned(),
+        subject: "00u1".to_owned(),
+        tool: tool.to_owned(),
+        arguments: r#"{"customer":7}"#.to_owned(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
+    let mut guarded = Guarded::found().await;
+    let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
+    let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
+    let denied = gateway.guarded(&call("drop"), Duration::ZERO, run()).await;
+    let Err(NotRun::Refused(why)) = denied else { panic!("{denied:?}") };
+    assert!(matches!(*why, ProposalResult::Denied(of) if of.receipt.findings.iter().any(|it| it.rule_id == "no-drop")));
+    assert_eq!(ran.load(Ordering::Relaxed), 0, "what is denied does not run");
+
+    gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
+    guarded.kill_the_leader().await;
+    // An election may outlast the gateway's patience. The call must not run then.
+    let until = Instant::now() + WITHIN;
+    while let Err(not_run) = gateway.guarded(&call("search"), Duration::ZERO, run()).await {
+        assert!(matches!(not_run, NotRun::NoVerdict(_)) && Instant::now() < until, "{not_run:?}");
+    }
+    assert_eq!(ran.load(Ordering::Relaxed), 2);
+    gateway.close().await.unwrap();
+    guarded.unresolved(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
+    let mut guarded = Guarded::found().await;
+    let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
+    let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
+    let refund = call("refund");
+    let approving = async {
+        let asked = guarded.asked().await;
+        let index: u64 = asked.parse().unwrap();
+        for place in 0..3 {
+            guarded.governed.world.published(place, index + 1).await;
+        }
+        let seen = guarded.governed.world.plan().root.join("arguments.json");
+        guarded.governed.done(&["payload", "get", &asked, "--out", seen.to_str().unwrap(), "--purpose", "approval"]);
+        assert_eq!(fs::read_to_string(seen).unwrap(), refund.arguments);
+        assert_eq!(ran.load(Ordering::Relaxed), 0, "it waits");
+        guarded.kill_the_leader().await;
+        guarded.grant(&asked);
+    };
+    let (called, ()) = tokio::join!(gateway.guarded(&refund, WITHIN, run()), approving);
+    called.unwrap().unwrap();
+    assert_eq!(ran.load(Ordering::Relaxed), 1);
+    let again = gateway.guarded(&refund, Duration::ZERO, run()).await;
+    assert!(matches!(again, Err(NotRun::Refused(why)) if matches!(*why, ProposalResult::ApprovalNeeded(_))), "a yes is good once");
+    gateway.close().await.unwrap();
+    assert_eq!(ran.load(Ordering::Relaxed), 1);
+    guarded.unresolved(0).await;
+}
+
+/// The gateway in shell, as the page for collectors has it.
+fn in_shell() -> String {
+    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/COLLECTORS.md");
+    let page = fs::read_to_string(page).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with("In a shell")).unwrap();
+    section.split("```sh\n").nth(1).unwrap().split("```").next().unwrap().to_owned()
+}
+
+impl Guarded {
+    /// Calls a tool through the gateway in shell: it adds a line to the file `ran`, and ends with exit code 5.
+    fn call_in_shell(&self, tool: &str) -> Command {
+        let programs = Binaries::beside_current().unwrap().path("proofline").parent().unwrap().to_owned();
+        let mut command = Command::new("sh");
+        command.arg("-c").arg(in_shell() + "guarded \"$@\"\n").arg("sh").args([tool, r#"{"customer": 7}"#]);
+        command.args(["sh", "-c", "echo ran | tee -a ran; exit 5"]).current_dir(self.profile().parent().unwrap());
+        command.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).env("PROOFLINE_PROFILE", self.profile());
+        command.envs([("SESSION", "run-43"), ("AGENT", "billing-01"), ("SUBJECT", "00u1")]);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+    }
+
+    fn ran(&self) -> usize {
+        fs::read_to_string(self.profile().with_file_name("ran")).map_or(0, |lines| lines.lines().count())
+    }
+}
+
+#[tokio::test]
+async fn a_gateway_in_shell_does_the_same() {
+    let mut guarded = Guarded::found().await;
+    let denied = guarded.call_in_shell("drop").output().await.unwrap();
+    let said = String::from_utf8_lossy(&denied.stderr).into_owned();
+    assert_eq!((denied.status.code(), denied.stdout.len(), guarded.ran()), (Some(6), 0, 0), "{said}");
+    assert!(said.contains("no-drop"), "{said}");
+
+    let allowed = guarded.call_in_shell("search").output().await.unwrap();
+    let said = String::from_utf8_lossy(&allowed.stderr).into_owned();
+    assert_eq!((allowed.status.code(), allowed.stdout.as_slice(), guarded.ran()), (Some(5), b"ran\n".as_slice(), 1), "{said}");
+
+    let waiting = guarded.call_in_shell("refund").spawn().unwrap();
+    let asked = guarded.asked().await;
+    guarded.kill_the_leader().await;
+    assert_eq!(guarded.ran(), 1, "it waits");
+    guarded.grant(&asked);
+    let approved = waiting.wait_with_output().await.unwrap();
+    let said = String::from_utf8_lossy(&approved.stderr).into_owned();
+    assert_eq!((approved.status.code(), guarded.ran()), (Some(5), 2), "{said}");
+    guarded.unresolved(0).await;
+}
+
+#[tokio::test]
+async fn another_process_reports_an_action_by_its_permit() {
+    let guarded = Guarded::found().await;
+    let profile = guarded.profile();
+    let proofline = |arguments: &[&str]| {
+        let mut command = std::process::Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        command.arg("--profile").arg(&profile).args(["--output", "json"]).args(arguments).output().unwrap()
+    };
+    let ask = |tool| proofline(&["propose", "--session", "run-44", "--agent", "billing-01", "--subject", "00u1", "--tool", tool]);
+    let allowed = ask("search");
+    let said: serde_json::Value = serde_json::from_slice(&allowed.stdout).unwrap();
+    assert_eq!((allowed.status.code(), &said["go"]), (Some(0), &true.into()));
+    guarded.unresolved(1).await;
+    let permit = said["permit"].as_str().unwrap();
+    assert!(proofline(&["outcome", permit, "succeeded"]).status.success());
+    guarded.unresolved(0).await;
+    assert_eq!(proofline(&["outcome", permit, "failed"]).status.code(), Some(1), "it has an outcome");
+
+    let unknown = ask("refund");
+    let said: serde_json::Value = serde_json::from_slice(&unknown.stdout).unwrap();
+    assert_eq!((unknown.status.code(), &said["go"], &said["verdict"]), (Some(8), &false.into(), &"require_approval".into()));
+    let said = String::from_utf8_lossy(&unknown.stderr).into_owned();
+    assert!(said.contains("--arguments"), "nobody can approve what nobody knows: {said}");
+}
+
+#[tokio::test]
+async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
+    let governed = Governed::found().await;
+    let (mut gateway, other) = (governed.world.collector("gateway").await, governed.world.collector("other").await);
+    governed.activate();
+    let payment = || intent("s-1", v1::ActionVerb::Payment, 5_000);
+    let asked = governed.propose(0, &mut gateway, payment()).await.index;
+    let ask = |place: usize, of: &str, index: u64, wait_ms: u32| {
+        let request = v1::AwaitApprovalsRequest { collector_id: of.to_owned(), intent_indexes: vec![index], wait_ms };
+        let mut ingest = governed.world.ingest(place, of);
+        async move { ingest.await_approvals(request).await.map(|answer| answer.into_inner().states().collect::<Vec<_>>()) }
+    };
+    assert_eq!(ask(0, "gateway", asked, 0).await.unwrap(), [ApprovalState::Waiting]);
+    let stranger = ask(0, &other.id, asked, 0).await.unwrap_err();
+    assert_eq!((stranger.code(), reason(&stranger).as_str()), (Code::NotFound, "UNKNOWN_SUBJECT"));
+
+    let since = Instant::now();
+    let signer = governed.signer("rita");
+    let granting = async {
+        let index = asked.to_string();
+        tokio::task::yield_now().await;
+        governed.done(&["approval", "grant", &index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+    };
+    let (one, other, ()) = tokio::join!(ask(1, "gateway", asked, 25_000), ask(2, "gateway", asked, 25_000), granting);
+    assert_eq!((one.unwrap(), other.unwrap()), (vec![ApprovalState::Granted], vec![ApprovalState::Granted]));
+    assert!(since.elapsed() < Duration::from_secs(20), "they were told, and did not only wait");
+    let used = governed.propose(1, &mut gateway, payment()).await;
+    assert_eq!(used.verdict(), v1::Verdict::Allow);
+    assert_eq!(ask(1, "gateway", asked, 25_000).await.unwrap(), [ApprovalState::Used]);
+    let no_intent = ask(1, "gateway", used.index, 0).await.unwrap_err();
+    assert_eq!(no_intent.code(), Code::NotFound, "it needed no approval any more");
+}

@@ -1,0 +1,54 @@
+//! The gateway of the Python package beside a real cluster. Its tools keep their own count of what ran.
+
+use std::{
+    fs,
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use serde_json::Value;
+
+use super::{Relayed, TENANT};
+
+/// Calls tools one after the other; each notes in a file that it ran.
+fn gateway(relayed: &Relayed, ran: &Path, tools: &[&str]) -> Child {
+    let package = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/python");
+    let places = std::env::join_paths([package.join("src"), package.join("examples")]).unwrap();
+    let mut command = Command::new("python3");
+    command.arg(package.join("tests/counting_tools.py")).arg(ran).args(tools);
+    command.env("PYTHONPATH", places).env("PYTHONDONTWRITEBYTECODE", "1").stdout(Stdio::piped());
+    command.env("PROOFLINE_RELAY", format!("http://{}", relayed.relay.address)).env("PROOFLINE_TOKEN_FILE", &relayed.relay.token);
+    command.spawn().unwrap()
+}
+
+/// Returns the oldest call that waits for an answer.
+fn waiting(relayed: &Relayed) -> Option<String> {
+    let list = relayed.governed.done(&["approval", "list", "--tenant", TENANT]);
+    Some(list["approvals"].as_array()?.first()?["intent_index"].as_str()?.to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_runs_what_is_allowed_once_and_what_is_approved_once() {
+    let relayed = Relayed::found("").await;
+    let ran = relayed.relay.config.with_file_name("ran");
+    let process = gateway(&relayed, &ran, &["search", "drop", "refund", "refund"]);
+    let signer = relayed.governed.signer("rita");
+    for answer in ["grant", "deny"] {
+        relayed.until("a refund waits", |it| waiting(it).is_some()).await;
+        let intent = waiting(&relayed).unwrap();
+        relayed.governed.done(&["approval", answer, &intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+    }
+    let output = process.wait_with_output().unwrap();
+    assert!(output.status.success(), "the gateway ended with {}", output.status);
+    let said = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(said, "search: done\ndrop: Denied\nrefund: done\nrefund: Denied\n");
+    assert_eq!(fs::read_to_string(&ran).unwrap(), "search\nrefund\n", "the tools' own count");
+
+    relayed.until("both have an outcome", |it| it.unresolved() == 0).await;
+    relayed.until("a checkpoint covers them", |it| outcomes(&it.session("run-1")) == 2).await;
+}
+
+fn outcomes(session: &Value) -> usize {
+    let entries = session["entries"].as_array().map(Vec::as_slice).unwrap_or_default();
+    entries.iter().filter(|entry| entry["core"]["event"]["event"]["action_outcome"]["status"] == "succeeded").count()
+}
