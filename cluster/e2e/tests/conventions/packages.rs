@@ -1,0 +1,165 @@
+//! Dependencies between packages, and their manifests.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+};
+
+use crate::workspace::{PLANTED, Package, packages, root, sources};
+
+/// Each package, the workspace packages that it may depend on, and those that only its tests may.
+const EDGES: &[(&str, &[&str], &[&str])] = &[
+    ("proofline-proto", &[], &[]),
+    ("proofline-ledger", &["proofline-proto"], &["proofline-verifier"]),
+    ("proofline-verifier", &["proofline-proto"], &[]),
+    ("proofline-verify-page", &["proofline-verifier"], &[]),
+    ("proofline-node", &["proofline-ledger", "proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-client", &["proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-forms", &["proofline-proto"], &[]),
+    ("proofline-joining", &["proofline-client"], &[]),
+    (
+        "proofline-relay",
+        &[
+            "proofline-client",
+            "proofline-forms",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-tools",
+            "proofline-traces",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
+    ("proofline-tools", &["proofline-ledger", "proofline-proto"], &[]),
+    ("proofline-traces", &["proofline-ledger", "proofline-proto", "proofline-tools"], &[]),
+    (
+        "proofline",
+        &[
+            "proofline-client",
+            "proofline-forms",
+            "proofline-joining",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-tools",
+            "proofline-traces",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
+    ("proofline-witness", &["proofline-client", "proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-cluster", LIBRARIES, &[]),
+    ("proofline-e2e", &[], LIBRARIES),
+    ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-jepsen",
+        &["proofline-client", "proofline-cluster", "proofline-ledger", "proofline-proto", "proofline-simulation", "proofline-verifier"],
+        &["proofline-witness"],
+    ),
+    ("proofline-benches", LIBRARIES, LIBRARIES),
+    // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use them.
+    ("proofline-ledger-planted", &["proofline-proto"], &[]),
+    ("proofline-node-planted", &["proofline-ledger-planted", "proofline-proto", "proofline-verifier"], &[]),
+];
+
+/// The libraries that the launcher, the benchmarks and the end-to-end tests may use.
+const LIBRARIES: &[&str] = &[
+    "proofline-client",
+    "proofline-cluster",
+    "proofline-forms",
+    "proofline-joining",
+    "proofline-ledger",
+    "proofline-node",
+    "proofline-proto",
+    "proofline-tools",
+    "proofline-traces",
+    "proofline-verifier",
+    "proofline-witness",
+];
+
+/// The direct dependencies of the verifier library. An auditor has to trust each of them.
+const VERIFIER_DIRECT: [&str; 9] =
+    ["base64", "blake3", "ed25519-dalek", "flate2", "proofline-proto", "prost", "serde_json", "sha2", "thiserror"];
+
+#[test]
+fn packages_depend_only_in_the_direction_of_the_architecture() {
+    let allowed: BTreeMap<_, _> = EDGES.iter().map(|(name, uses, tests)| (*name, (*uses, *tests))).collect();
+    let packages = packages();
+    let names: BTreeSet<&str> = packages.iter().map(|package| package.name.as_str()).collect();
+    assert_eq!(names, allowed.keys().copied().collect(), "a package is missing from this table, or from the workspace");
+    for package in &packages {
+        let (uses, tests) = allowed[package.name.as_str()];
+        for (name, is_dev, _) in package.uses.iter().filter(|(name, ..)| names.contains(name.as_str())) {
+            let is_allowed = uses.contains(&name.as_str()) || (*is_dev && tests.contains(&name.as_str()));
+            assert!(is_allowed, "{} may not depend on {name}", package.name);
+        }
+    }
+}
+
+#[test]
+fn the_verifier_library_stays_small() {
+    let packages = packages();
+    let verifier = packages.iter().find(|package| package.name == "proofline-verifier").unwrap();
+    let direct: Vec<&str> =
+        verifier.uses.iter().filter(|(_, is_dev, is_optional)| !is_dev && !is_optional).map(|it| it.0.as_str()).collect();
+    assert_eq!(direct, VERIFIER_DIRECT);
+}
+
+#[test]
+fn every_package_has_its_assertions_on_in_development() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let (_, profile) = manifest.split_once("[profile.dev.package]").unwrap();
+    for Package { name, .. } in packages() {
+        let line = profile.lines().find(|line| line.starts_with(&format!("{name} = ")));
+        assert!(line.is_some_and(|line| line.contains("debug-assertions = true")), "{name} is not named in the profile");
+    }
+}
+
+#[test]
+fn no_unit_test_is_in_a_program_whose_tests_do_not_run() {
+    let sources = sources();
+    for main in packages().into_iter().flat_map(|package| package.untested) {
+        let text = fs::read_to_string(&main).unwrap();
+        let modules = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        let parts: Vec<PathBuf> = modules.map(|name| main.with_file_name(name)).chain([main.with_extension("")]).collect();
+        for path in sources.iter().filter(|path| parts.iter().any(|part| path.with_extension("").starts_with(part))) {
+            let has_tests = fs::read_to_string(path).unwrap().contains("#[cfg(test)]");
+            assert!(!has_tests, "the tests in {} never run: remove `test = false` from its program", path.display());
+        }
+    }
+}
+
+#[test]
+fn every_dependency_is_named_in_the_code_that_asks_for_it() {
+    let (packages, sources, mut unused) = (packages(), sources(), Vec::new());
+    // A package that lies within another one has its own sources.
+    let owner = |path: &Path| {
+        let around = packages.iter().filter(|package| path.starts_with(&package.directory));
+        around.max_by_key(|package| package.directory.components().count()).map(|package| &package.name)
+    };
+    // Stubs are generated and name what they need; measurements are not shipped.
+    let has_own_sources =
+        |package: &&Package| !["proofline-proto", "proofline-benches"].contains(&package.name.as_str()) && !package.name.ends_with(PLANTED);
+    for package in packages.iter().filter(has_own_sources) {
+        let own = sources.iter().filter(|path| owner(path) == Some(&package.name));
+        let text: String = own.map(|path| fs::read_to_string(path).unwrap()).collect();
+        let words: BTreeSet<&str> = text.split(|it: char| !it.is_alphanumeric() && it != '_').collect();
+        let missing = package.uses.iter().filter(|(name, ..)| !words.contains(name.replace('-', "_").as_str()));
+        unused.extend(missing.map(|(name, ..)| format!("{} of {}", name, package.name)));
+    }
+    assert!(unused.is_empty(), "dependencies that nothing uses: {unused:?}");
+}
+
+#[test]
+fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
+    let packages = packages();
+    let uses = |package: &Package| -> BTreeSet<String> {
+        package.uses.iter().filter(|(_, is_dev, _)| !is_dev).map(|(name, ..)| name.trim_end_matches(PLANTED).to_owned()).collect()
+    };
+    let (planted, shipped): (Vec<_>, Vec<_>) = packages.iter().partition(|package| package.name.ends_with(PLANTED));
+    assert_eq!(planted.len(), 2);
+    for package in planted {
+        let original = shipped.iter().find(|shipped| shipped.name == package.name.trim_end_matches(PLANTED)).unwrap();
+        assert_eq!(uses(package), uses(original), "{} has other dependencies than {}", package.name, original.name);
+    }
+}
