@@ -1,34 +1,20 @@
-//! Command-line arguments. Signed commands declare theirs in `command/`, next to their code.
+//! Arguments that several commands share. A command's own arguments are next to its code, in `command/`.
 
-mod cluster;
-mod evidence;
-mod ingest;
-mod joining;
-mod lineage;
-mod proposing;
+mod collector;
+mod query;
 mod registry;
-mod review;
 mod tool_map;
 
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, ValueEnum};
 
-pub(crate) use cluster::{CommandFileCommand, GenesisCommand, MembershipCommand};
-pub(crate) use evidence::{
-    ArchiveArguments, ArchiveCheckArguments, EntryArguments, FileFormat, ProveArguments, ReplayArguments, TailArguments, VerifyArguments,
+pub(crate) use collector::{CollectorArguments, LaneArguments};
+pub(crate) use query::{
+    DirectionName, FILTERS, FilterArguments, INTENT_WINDOW_S, KeyArguments, ScopeArguments, VerdictName, WindowArguments, WindowBound,
+    unix_ns,
 };
-pub(crate) use ingest::{
-    AppendArguments, CollectorArguments, ImportArguments, ImportCommand, LaneArguments, OcsfArguments, OtlpArguments, SubjectMode,
-};
-pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPaths};
-pub(crate) use lineage::{
-    BlastRadiusArguments, DirectionName, EvidenceArguments, EvidenceCommand, FILTERS, FilterArguments, KeyArguments, LineFormat,
-    LineageArguments, ScopeArguments, VerdictName, WindowBound, unix_ns,
-};
-pub(crate) use proposing::{OutcomeArguments, PermitName, ProposeArguments};
 pub(crate) use registry::{PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer};
-pub(crate) use review::{INTENT_WINDOW_S, ReviewCommand, WindowArguments};
 pub(crate) use tool_map::ToolMapArguments;
 
 /// Help heading of the global options.
@@ -71,6 +57,6 @@ pub(crate) enum OutputFormat {
     Json,
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     u64::from_str(text).map(Duration::from_secs).map_err(|_| "expected a whole number of seconds".to_owned())
 }

@@ -24,7 +24,7 @@ mod watch;
 
 use std::{io, process::ExitCode};
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::CommandFactory as _;
 use proofline_forms as form;
 use proofline_verifier::escape;
 use tracing_subscriber::EnvFilter;
@@ -35,8 +35,7 @@ use crate::{arguments::OutputFormat, command::Arguments, exit::Exit};
 /// Runs the command line of this process. `version` is what `--version` prints.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
-    let parsed = Arguments::command().version(version).try_get_matches();
-    let arguments = match parsed.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+    let arguments = match Arguments::from_line(Arguments::command().version(version), std::env::args_os()) {
         Ok(arguments) => arguments,
         Err(error) => return usage::report(error).into(),
     };

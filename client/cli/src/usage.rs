@@ -3,12 +3,12 @@
 use std::env;
 
 use clap::{
-    Arg, CommandFactory as _, ValueEnum as _,
+    Arg, ValueEnum as _,
     builder::StyledStr,
     error::{ContextKind, ContextValue},
 };
 
-use crate::{arguments::OutputFormat, command::Arguments, exit::Exit, output::print_error};
+use crate::{arguments::OutputFormat, command, exit::Exit, output::print_error};
 
 /// Prints clap's help, version or error. A failure to print cannot be reported anywhere.
 pub(crate) fn report(mut error: clap::Error) -> Exit {
@@ -32,7 +32,7 @@ pub(crate) fn report(mut error: clap::Error) -> Exit {
 /// Names the environment variables that could give the missing arguments.
 fn tips(error: &clap::Error, words: &[String]) -> Vec<String> {
     let Some(ContextValue::Strings(missing)) = error.get(ContextKind::InvalidArg) else { return Vec::new() };
-    let program = Arguments::command();
+    let program = command::program();
     let command = words.iter().fold(&program, |command, word| command.find_subcommand(word).unwrap_or(command));
     let mut tips = Vec::new();
     for name in missing.iter().filter_map(|shown| shown.split(' ').next()) {
@@ -76,29 +76,31 @@ fn in_one_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
     }
 
+    /// The variables may be set where the tests run.
+    fn without_environment(command: clap::Command) -> clap::Command {
+        command.mut_args(|argument| argument.env(None)).mut_subcommands(without_environment)
+    }
+
     #[test]
     fn a_missing_argument_that_the_environment_could_give_is_named_with_its_variable() {
         let line = words("proofline payload put kept.jsonl --index 41");
-        // Where this runs, the variables may be set.
-        let Err(error) = Arguments::try_parse_from(&line) else { return };
+        let error = without_environment(command::program()).try_get_matches_from(&line).unwrap_err();
         assert_eq!(tips(&error, &line[1..]), ["give --collector, or set PROOFLINE_COLLECTOR"]);
         let line = words("proofline entry");
-        assert!(tips(&Arguments::try_parse_from(&line).unwrap_err(), &line[1..]).is_empty());
+        assert!(tips(&command::program().try_get_matches_from(&line).unwrap_err(), &line[1..]).is_empty());
     }
 
     #[test]
     fn an_error_fits_on_one_line() {
-        let error = Arguments::try_parse_from(words("proofline entry")).unwrap_err().to_string();
+        let error = command::program().try_get_matches_from(words("proofline entry")).unwrap_err().to_string();
         assert_eq!(in_one_line(&error), "the following required arguments were not provided: <INDEX>");
-        let error = Arguments::try_parse_from(words("proofline keys")).unwrap_err().to_string();
+        let error = command::program().try_get_matches_from(words("proofline keys")).unwrap_err().to_string();
         assert_eq!(in_one_line(&error), "a subcommand is missing");
     }
 

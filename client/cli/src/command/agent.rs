@@ -1,5 +1,9 @@
 //! `proofline agent`
 
+pub(crate) mod purpose;
+pub(crate) mod server;
+pub(crate) mod tool;
+
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{CallError, Link};
@@ -68,6 +72,15 @@ pub(crate) enum AgentCommand {
         #[arg(long, value_enum)]
         state: Option<AgentStateName>,
     },
+    /// Declare what agents are meant to do
+    #[command(subcommand)]
+    Purpose(purpose::PurposeCommand),
+    /// Register and list the MCP servers that agents use
+    #[command(subcommand)]
+    Server(server::ServerCommand),
+    /// List the tools that agents call, and approve their definitions
+    #[command(subcommand)]
+    Tool(tool::ToolCommand),
 }
 
 #[derive(Debug, Args)]
@@ -141,6 +154,9 @@ pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Resul
             submit(Action::ChangeAgentState(change), &signing, connection).await
         }
         AgentCommand::List { tenant, state } => list(&tenant, state, connection).await,
+        AgentCommand::Purpose(it) => purpose::run(it, connection).await,
+        AgentCommand::Server(it) => server::run(it, connection).await,
+        AgentCommand::Tool(it) => tool::run(it, connection).await,
     }
 }
 

@@ -1,4 +1,4 @@
-//! `proofline approval` and `proofline unresolved`
+//! `proofline approval`
 
 pub(super) mod call;
 
@@ -91,16 +91,6 @@ pub(crate) struct ResolveArguments {
     holds_for: u64,
     #[command(flatten)]
     signing: SigningArguments,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct UnresolvedArguments {
-    /// Tenant, or '*' for all
-    #[arg(long, env = "PROOFLINE_TENANT")]
-    tenant: String,
-    /// List only those that are at least this many seconds old
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
-    older_than: u64,
 }
 
 pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Result<CommandOutput> {
@@ -285,35 +275,6 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
         reason: arguments.reason,
     };
     submit(Action::ResolveApproval(approval), &arguments.signing, connection).await
-}
-
-/// Lists allowed intents without an outcome.
-pub(super) async fn unresolved(arguments: UnresolvedArguments, connection: &Connection) -> Result<CommandOutput> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let before = now.saturating_sub(Duration::from_secs(arguments.older_than));
-    let before_unix_ns = if arguments.older_than == 0 { 0 } else { u64::try_from(before.as_nanos())? };
-    let mut found: Vec<v1::UnresolvedIntent> = Vec::new();
-    let (mut after_index, mut after_tenant_id) = (0, String::new());
-    loop {
-        let (tenant_id, page_size) = (arguments.tenant.clone(), PAGE_SIZE);
-        let request = v1::ListUnresolvedRequest { tenant_id, after_index, page_size, before_unix_ns, after_tenant_id };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.control_api().list_unresolved(request).await }
-        };
-        let page = connection.client.call(call).await?;
-        found.extend(page.intents);
-        if page.next_after == 0 {
-            break;
-        }
-        (after_index, after_tenant_id) = (page.next_after, page.next_after_tenant_id);
-    }
-    let json = found.iter().map(|it| form::to_json("UnresolvedIntent", it)).collect::<Result<Vec<_>, _>>()?;
-    let rows = found
-        .into_iter()
-        .map(|it| [it.index.to_string(), describe::time(it.committed_unix_ns), it.tenant_id, it.session_id, it.agent_id, it.tool]);
-    let headings = ["INTENT", "COMMITTED", "TENANT", "SESSION", "AGENT", "TOOL"];
-    Ok(CommandOutput::new("proofline.unresolved/v1", json!({ "intents": json }), table(headings, rows)))
 }
 
 #[cfg(test)]

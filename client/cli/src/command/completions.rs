@@ -1,11 +1,19 @@
 //! `proofline completions`
 
 use anyhow::Result;
-use clap::CommandFactory as _;
+use clap::{Args, CommandFactory as _};
 use clap_complete::{Shell, generate};
 use serde_json::json;
 
-use crate::{command::Arguments, output::CommandOutput};
+use super::Arguments;
+use crate::output::CommandOutput;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  proofline completions bash > /etc/bash_completion.d/proofline")]
+pub(crate) struct CompletionsArguments {
+    /// Shell
+    pub(super) shell: Shell,
+}
 
 pub(super) fn run(shell: Shell) -> Result<CommandOutput> {
     let mut script = Vec::new();
@@ -24,7 +32,7 @@ mod tests {
     fn every_shell_completes_commands_of_the_second_level() {
         for shell in Shell::value_variants() {
             let script = run(*shell).unwrap().text;
-            for word in ["proofline", "containment", "release"] {
+            for word in ["proofline", "contain", "release", "trust-policy"] {
                 assert!(script.contains(word), "{shell}: {word}");
             }
         }

@@ -1,168 +1,57 @@
-//! `proofline evidence`: query results as files that can be verified offline.
+//! `proofline evidence`: files that prove what the log says, and their verification.
 
-use std::{fs, path::Path, process};
+pub(super) mod archive;
+pub(super) mod checkpoint;
+mod controls;
+pub(super) mod decision;
+pub(super) mod export;
+pub(super) mod prove;
+pub(super) mod replay;
+pub(super) mod verify;
 
-use anyhow::{Context as _, Result, bail};
-use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, IncludePayloads, write_file};
-use proofline_proto::v1;
-use proofline_verifier::{
-    AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Policy, Report, TreeSize, controls,
-    verify_evidence,
-};
-use serde_json::json;
+use anyhow::Result;
+use clap::Subcommand;
 
-use super::{
-    lineage,
-    prove::{HeldComparison, check_free, compared},
-    query, suggestion,
-};
-use crate::{
-    arguments::{EvidenceArguments, EvidenceCommand},
-    connection::Connection,
-    exit::{Exit, NotFoundError},
-    output::{CommandOutput, table},
-    progress,
-};
+use self::archive::ArchiveCommand;
+use crate::{arguments::GlobalOptions, connection::Connection, output::CommandOutput};
 
-const PAGE_ENTRIES: u32 = 500;
+#[derive(Debug, Subcommand)]
+pub(crate) enum EvidenceCommand {
+    /// Write the result of a query to a file that anyone can verify offline
+    Export(Box<export::EvidenceArguments>),
+    /// List the controls that `export --control` takes
+    #[command(after_help = "Example:\n  proofline evidence controls")]
+    Controls,
+    /// Write the proof of an entry or a session, for offline verification
+    Prove(prove::ProveArguments),
+    /// Verify evidence files offline, as proofline-verify does
+    Verify(verify::VerifyArguments),
+    /// Fetch and verify the newest checkpoint, and compare it with the last one seen
+    Checkpoint(checkpoint::CheckpointArguments),
+    /// Export one decision, and recompute it offline
+    #[command(subcommand)]
+    Decision(decision::DecisionCommand),
+    /// Export the whole log as C2SP tlog-tiles, and check such an archive offline
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
+    /// Recompute the log from its entries, and compare it with the verified checkpoint
+    Replay(replay::ReplayArguments),
+}
 
-pub(super) async fn run(command: EvidenceCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: EvidenceCommand,
+    global: &GlobalOptions,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
-        EvidenceCommand::Export(arguments) => export(*arguments, &connect()?).await,
-        EvidenceCommand::Controls => Ok(list()),
+        EvidenceCommand::Export(it) => export::run(*it, &connect()?).await,
+        EvidenceCommand::Controls => Ok(controls::run()),
+        EvidenceCommand::Prove(it) => prove::run(it, &connect()?).await,
+        EvidenceCommand::Verify(it) => verify::run(&it, global),
+        EvidenceCommand::Checkpoint(it) => checkpoint::run(it.out.as_deref(), &connect()?).await,
+        EvidenceCommand::Decision(it) => decision::run(it, connect).await,
+        EvidenceCommand::Archive(ArchiveCommand::Export(it)) => archive::export(&it, &connect()?).await,
+        EvidenceCommand::Archive(ArchiveCommand::Check(it)) => archive::check(&it, global),
+        EvidenceCommand::Replay(it) => replay::run(&it, global, connect).await,
     }
-}
-
-fn list() -> CommandOutput {
-    let rows = controls().map(|it| [it.id.to_owned(), it.source.to_owned(), it.shows.to_owned()]);
-    let json: Vec<_> = controls().map(|it| json!({ "id": it.id, "source": it.source, "shows": it.shows })).collect();
-    CommandOutput::new("proofline.controls/v1", json!({ "controls": json }), table(["CONTROL", "SOURCE", "WHAT THE LEDGER SHOWS"], rows))
-}
-
-async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result<CommandOutput> {
-    let control = arguments.control.as_deref().map(find).transpose()?;
-    let question = match &control {
-        Some(control) => query::of_control(control, &arguments.keys, &arguments.reach)?,
-        None if arguments.window => query::of_window(&arguments.reach),
-        None => query::of_keys(&arguments.keys, &arguments.reach)?,
-    };
-    let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
-    let asked = query::in_words(&question, control.as_ref());
-    let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
-    let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
-    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
-        connection.compare_newest(&checkpoint).await?;
-        return Err(nothing(&question, control.as_ref(), &arguments.reach.purpose, connection).await?.into());
-    }
-    write_file(&order.out, &bytes, order.existing).with_context(|| order.out.display().to_string())?;
-    // A file that does not verify is evidence against the ledger, so it is kept.
-    let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
-    let name = order.out.display().to_string();
-    let (report, speaking) = check(&bytes, &connection.policy_for(&checkpoint).await?, held.as_ref(), control.as_ref());
-    let checked = FileReport { file: name.clone(), report };
-    // The file and its report are output even if the checkpoint cannot be compared.
-    let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint)).await {
-        Ok(held) => (held, None),
-        Err(error) => (HeldComparison::NotCompared, Some(error)),
-    };
-    // An empty result for a control does not suggest a misspelled key.
-    let note = match &control {
-        Some(control) => format!("{speaking} of the {} entries are evidence for {}: {}\n", summary.entries, control.id, control.shows),
-        None => lineage::nothing_found(&summary).to_owned(),
-    };
-    let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
-    let json = json!({
-        "file": name,
-        "bytes": bytes.len().to_string(),
-        "asked": order.asked,
-        "summary": lineage::summary_json(&summary),
-        "report": checked.to_json(),
-        "held": held.in_json(),
-        "speaking": control.map(|_| speaking.to_string()),
-    });
-    let answer = held.end(CommandOutput::new("proofline.evidence/v1", json, text), &checked);
-    Ok(match undecided {
-        Some(error) => answer.with_error(error),
-        None if answer.exit == Exit::Done => answer.with_exit(lineage::exit_of(&summary.extent)),
-        None => answer,
-    })
-}
-
-fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
-    Ok(EvidenceRequest {
-        asked,
-        request: v1::TraceLineageRequest {
-            question: Some(question.clone()),
-            kind: v1::AccessKind::EvidenceExport.into(),
-            purpose: arguments.reach.purpose.clone(),
-            page_entries: PAGE_ENTRIES,
-        },
-        exported_unix_ns: u64::try_from(jiff::Timestamp::now().as_nanosecond())?,
-        consistent_with: None,
-        out: arguments.out.clone(),
-        payloads: if arguments.payloads { IncludePayloads::Yes } else { IncludePayloads::No },
-        existing: if arguments.force { IfExists::Replaced } else { IfExists::Kept },
-    })
-}
-
-/// Verifies a file, and counts its entries that are evidence for a control.
-fn check(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, control: Option<&Control>) -> (Report, usize) {
-    let mut speaking = 0;
-    let report = verify_evidence(file, policy, held, &mut |page| {
-        let speaks = |one: &&AnswerEntry| control.is_some_and(|control| control.takes_entry(&one.entry));
-        speaking += page.found.iter().filter(speaks).count();
-    });
-    (report, speaking)
-}
-
-/// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
-async fn exported(order: &EvidenceRequest, connection: &Connection) -> Result<(ExportReport, Vec<u8>)> {
-    check_free([&*order.out], order.existing)?;
-    let name = order.out.file_name().unwrap_or_default().to_string_lossy();
-    let beside = order.out.with_file_name(format!(".{name}.{}.new", process::id()));
-    let counter = progress::counter("entries");
-    let to_beside = EvidenceRequest { out: beside.clone(), existing: IfExists::Replaced, ..order.clone() };
-    let exported = connection.client.export_evidence(connection.policy()?, &to_beside, |entries| counter.inc(entries)).await;
-    counter.finish_and_clear();
-    let exported = exported.map_err(|error| match error {
-        EvidenceExportError::File { source, .. } => EvidenceExportError::File { path: order.out.clone(), source },
-        other => other,
-    })?;
-    let bytes = fs::read(&beside);
-    fs::remove_file(&beside).with_context(|| beside.display().to_string())?;
-    Ok((exported, bytes.with_context(|| beside.display().to_string())?))
-}
-
-/// Builds the error for an empty export, with a suggestion.
-async fn nothing(
-    question: &v1::LineageQuestion,
-    control: Option<&Control>,
-    purpose: &str,
-    connection: &Connection,
-) -> Result<NotFoundError> {
-    let keys: Vec<_> = question.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
-    let what = match control {
-        Some(control) => format!("no entry is evidence for control {}", control.id),
-        None if keys.is_empty() => "the window has no entries".to_owned(),
-        None => format!("no entry carries {}", keys.join(" or ")),
-    };
-    let reason = suggestion::reason(question, purpose, connection).await?;
-    // An empty result for a control does not suggest a misspelled key.
-    let is_typed = control.is_none() && !keys.is_empty();
-    let reason = reason.or_else(|| is_typed.then(|| "Check the spelling and the tenant.".to_owned()));
-    let hint = reason.into_iter().chain(["To prove that there is none, add --empty-is-fine".to_owned()]).collect::<Vec<_>>().join(" ");
-    Ok(NotFoundError { what, hint })
-}
-
-fn find(id: &str) -> Result<Control> {
-    match Control::find(id) {
-        Some(control) => Ok(control),
-        None => bail!("there is no control {id:?}: `proofline evidence controls` lists them"),
-    }
-}
-
-fn read_checkpoint(path: &Path) -> Result<(Vec<u8>, TreeSize)> {
-    let note = fs::read(path).with_context(|| path.display().to_string())?;
-    let size = Checkpoint::parse_note(&note)?.size;
-    Ok((note, size))
 }

@@ -1,4 +1,4 @@
-//! `proofline incident` and `proofline hold`
+//! `proofline incident`
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
@@ -6,7 +6,7 @@ use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
-use super::{containment, lineage, signing::submit};
+use super::{contain, lineage, signing::submit};
 use crate::{
     arguments::{DirectionName, KeyArguments, SeverityName, SigningArguments, WindowBound},
     connection::Connection,
@@ -139,80 +139,6 @@ impl From<CauseName> for v1::IncidentCause {
     }
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum HoldCommand {
-    /// Protect payloads from erasure; each containment does so by itself
-    #[command(
-        after_help = "Example:\n  proofline hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
-    )]
-    Place(Box<HoldArguments>),
-    /// Release a hold; takes two responder keys
-    #[command(
-        after_help = "Example:\n  proofline hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
-    )]
-    Release {
-        /// Number of the hold
-        id: u64,
-        /// Reason, recorded in the log
-        #[arg(long)]
-        reason: String,
-        #[command(flatten)]
-        signing: SigningArguments,
-    },
-    /// List the holds in force
-    #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
-    List {
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// Also list released holds
-        #[arg(long)]
-        released: bool,
-    },
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct HoldArguments {
-    /// What to protect
-    #[arg(value_enum)]
-    kind: HoldTargetKind,
-    /// Id, as in events; omit it for a tenant
-    #[arg(default_value = "", hide_default_value = true)]
-    id: String,
-    /// Tenant
-    #[arg(long, env = "PROOFLINE_TENANT")]
-    tenant: String,
-    /// Case or matter that the hold is for
-    #[arg(long)]
-    matter: String,
-    /// Court, authority or person that ordered the hold
-    #[arg(long)]
-    authority: String,
-    #[command(flatten)]
-    signing: SigningArguments,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum HoldTargetKind {
-    Session,
-    Agent,
-    Credential,
-    Server,
-    Tenant,
-}
-
-impl From<HoldTargetKind> for v1::TargetKind {
-    fn from(kind: HoldTargetKind) -> Self {
-        match kind {
-            HoldTargetKind::Session => Self::Session,
-            HoldTargetKind::Agent => Self::Agent,
-            HoldTargetKind::Credential => Self::Credential,
-            HoldTargetKind::Server => Self::Server,
-            HoldTargetKind::Tenant => Self::Tenant,
-        }
-    }
-}
-
 pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         IncidentCommand::Open { id, tenant, title, severity, containment, signing } => {
@@ -241,7 +167,7 @@ pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Re
 async fn scope(id: &str, tenant: String, to: Option<WindowBound>, purpose: String, connection: &Connection) -> Result<CommandOutput> {
     let incident = incidents(&tenant, true, connection).await?.into_iter().find(|it| it.incident_id == id);
     let taken_in = incident.map(|it| it.containments).unwrap_or_default();
-    let known = containment::containments(&tenant, true, connection).await?;
+    let known = contain::containments(&tenant, true, connection).await?;
     let keys = keys_of(tenant, known.into_iter().filter(|it| it.incident_id == id || taken_in.contains(&it.containment_id)));
     if [&keys.session, &keys.agent, &keys.credential, &keys.server].iter().all(|it| it.is_empty()) {
         bail!("incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline containment list`)");
@@ -297,39 +223,6 @@ fn row(incident: v1::IncidentSummary) -> [String; 8] {
     let severity = incident.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
     let containments: Vec<_> = incident.containments.iter().map(ToString::to_string).collect();
     [incident.incident_id, incident.title, severity, opened, reached, next, due, containments.join(" ")]
-}
-
-pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<CommandOutput> {
-    match command {
-        HoldCommand::Place(it) => {
-            let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
-            let target = v1::Target { kind: v1::TargetKind::from(kind).into(), tenant_id: tenant, id };
-            submit(Action::PlaceHold(v1::PlaceHold { target: Some(target), matter, authority }), &signing, connection).await
-        }
-        HoldCommand::Release { id, reason, signing } => {
-            submit(Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), &signing, connection).await
-        }
-        HoldCommand::List { tenant, released } => holds(&tenant, released, connection).await,
-    }
-}
-
-pub(super) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after_id| {
-        let request = v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_holds(request).await }
-    };
-    let found = connection.all_pages(ask, |page| (page.holds, page.next_after)).await?;
-    let json = found.iter().map(|it| form::to_json("HoldSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    let rows = found.into_iter().map(|it| {
-        let state = if it.released_by_index == 0 { "in force".to_owned() } else { format!("released by entry {}", it.released_by_index) };
-        let target = it.target.as_ref().map_or_else(String::new, describe::target);
-        [it.hold_id.to_string(), target, it.matter, it.authority, it.placed_index.to_string(), state]
-    });
-    Ok(CommandOutput::new(
-        "proofline.holds/v1",
-        json!({ "holds": json }),
-        table(["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"], rows),
-    ))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `proofline lineage` and `proofline blast-radius`: queries that follow keys, verified page by page.
+//! `proofline lineage`: queries that follow keys, verified page by page.
 
 mod csv;
 
@@ -6,18 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use clap::{Args, ValueEnum};
 use proofline_client::TracedPage;
-use proofline_proto::logs;
-use proofline_proto::v1::{self, Dimension};
+use proofline_proto::{
+    logs,
+    v1::{self, Dimension},
+};
 use proofline_verifier::{AnswerEntry, AnswerExtent, AnswerSummary, EntryKey, LineageEdge, LineageNode, LogSegment, dimension_name};
 use serde_json::{Value, json};
 
-use super::{entry::entries_in_words, findings::FindingCounts, query, suggestion};
+use super::{findings::FindingCounts, log::show::entries_in_words, query, suggestion};
 use crate::{
-    arguments::{
-        BlastRadiusArguments, DirectionName, FilterArguments, KeyArguments, LineFormat, LineageArguments, OutputFormat, ScopeArguments,
-        WindowBound,
-    },
+    arguments::{DirectionName, FilterArguments, KeyArguments, OutputFormat, ScopeArguments, WindowBound},
     connection::Connection,
     describe::{DecodedEntry, EntryRow, entry_table},
     exit::Exit,
@@ -29,6 +29,35 @@ const SCHEMA: &str = "proofline.lineage/v1";
 const PAGE_ENTRIES: u32 = 500;
 /// Depth of a blast radius: the maximum for any query.
 const DEPTH_MAX: u32 = proofline_verifier::DEPTH_MAX;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The command verifies every page against the trust policy of the profile, and rejects a result that leaves something out. \
+The log records each query. Exit code 4: the result was cut short, or its completeness cannot be proven.
+
+Examples:
+  proofline lineage --session run-42 --tenant acme
+  proofline lineage --resource crm://customers/7 --tenant acme --direction up --depth 4
+  proofline lineage --rule D06-blast-radius --tenant acme --from 2026-11-01T00:00:00Z --format ocsf > findings.jsonl")]
+pub(crate) struct LineageArguments {
+    #[command(flatten)]
+    pub(crate) keys: KeyArguments,
+    #[command(flatten)]
+    pub(crate) reach: ScopeArguments,
+    #[command(flatten)]
+    pub(crate) filter: FilterArguments,
+    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework (OCSF), or CSV
+    #[arg(long, value_enum)]
+    pub(crate) format: Option<LineFormat>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LineFormat {
+    // JSON lines of the Open Cybersecurity Schema Framework.
+    Ocsf,
+    // Comma-separated values with a heading.
+    Csv,
+}
 
 /// The extent of a query's result, overall and for each log.
 pub(super) struct QueryResult {
@@ -92,10 +121,6 @@ pub(super) fn matches_filter(filter: &FilterArguments, entry: &DecodedEntry) -> 
     filter.verdict.is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
         && filter.happened_from.is_none_or(|from| happened >= from)
         && filter.happened_to.is_none_or(|to| happened < to)
-}
-
-pub(super) async fn blast_radius(arguments: BlastRadiusArguments, connection: &Connection) -> Result<CommandOutput> {
-    reached_from(&arguments.keys(), DirectionName::Down, arguments.to, arguments.purpose, "proofline.blast-radius/v1", connection).await
 }
 
 /// Counts everything that keys lead to.

@@ -6,27 +6,25 @@ use super::Command;
 
 /// Everyday questions, and the command for each.
 const QUESTIONS: [(&str, &str); 5] = [
-    ("For whom did this agent act?", "proofline lineage --agent ID --depth 0"),
-    ("What touched this record?", "proofline lineage --resource URI --depth 0"),
-    ("What was denied, and why?", "proofline lineage --agent ID --depth 0 --verdict deny"),
+    ("For whom did this agent act?", "proofline log query --agent ID"),
+    ("What touched this record?", "proofline log query --resource URI"),
+    ("What was denied, and why?", "proofline log query --agent ID --verdict deny"),
     ("What did this session do?", "proofline session show ID"),
     ("Is it stopped?", "proofline containment list"),
 ];
 
 /// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
-const GROUPS: [(&str, &[&str]); 7] = [
-    ("Commands to look things up", &["console", "session", "lineage", "blast-radius", "review", "entry", "tail", "unresolved"]),
-    ("Commands to respond to an incident", &["contain", "containment", "incident", "hold", "outlet"]),
-    ("Commands to approve actions and set rules", &["approval", "rules", "purpose", "agent", "server", "tool", "command"]),
-    ("Commands to send events", &["append", "import", "propose", "outcome", "payload"]),
-    ("Commands to admit people and programs", &["join", "admit", "keys", "collector", "operator", "role"]),
-    ("Commands to run the cluster", &["status", "node", "membership", "backup", "log", "upgrade", "retention", "genesis", "completions"]),
-    ("Commands to prove and verify", &["evidence", "prove", "verify", "checkpoint", "decision", "archive", "archive-check", "replay"]),
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Commands to look things up", &["console", "session", "log", "lineage", "review"]),
+    ("Commands to control agents", &["contain", "incident", "approval", "rules", "agent"]),
+    ("Commands to send events", &["event", "payload"]),
+    ("Commands to prove and verify", &["evidence"]),
+    ("Commands to administer", &["access", "cluster", "completions"]),
 ];
 
 const WIDTH: usize = 100;
 /// Start of the second column: after the longest command name, and the longest question.
-const ABOUT_AT: usize = 17;
+const ABOUT_AT: usize = 15;
 const ANSWER_AT: usize = 32;
 
 /// Returns the help template for clap.
@@ -90,7 +88,7 @@ mod tests {
     fn every_question_is_answered_by_a_command_that_there_is() {
         for (question, answer) in QUESTIONS {
             let typed = answer.split(' ').chain(["--tenant", "acme"]);
-            assert!(Arguments::try_parse_from(typed).is_ok(), "{question} {answer}");
+            assert!(Arguments::try_parse_from(typed).is_ok() && !answer.contains("--depth"), "{question} {answer}");
         }
     }
 
@@ -99,7 +97,7 @@ mod tests {
         let help = Arguments::command().term_width(WIDTH).render_help().to_string();
         let place = |text: &str| help.find(text).unwrap_or_else(|| panic!("{text} is not in\n{help}"));
         assert!(place("For whom did this agent act?") < place("Commands to look things up:"));
-        assert!(place("Commands to prove and verify:") < place("--profile <FILE>"));
+        assert!(place("Commands to administer:") < place("--profile <FILE>"));
         assert!(place("--profile <FILE>") < place("Exit codes:"));
         let lists = &help[..place("Options:")];
         assert!(lists.lines().all(|line| line.chars().count() <= WIDTH), "{lists}");

@@ -1,4 +1,7 @@
-//! `proofline payload` and `proofline retention`
+//! `proofline payload`
+
+pub(crate) mod hold;
+pub(crate) mod retention;
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +25,7 @@ use crate::{
     describe,
     exit::{Exit, UsageError},
     form,
-    output::{CommandOutput, facts, table},
+    output::{CommandOutput, table},
     payload_record::PayloadRecord,
 };
 
@@ -46,9 +49,15 @@ pub(crate) enum PayloadCommand {
         after_help = "Example:\n  proofline payload erase --issuer https://idp.acme.example --subject 00u1 --tenant acme --ground 'request 7' --signer alice=alice.key.pem --signer bob=bob.key.pem\n\nEntries and proofs stay valid. A hold on anything of the subject defers the erasure (`proofline hold list`)."
     )]
     Erase(EraseArguments),
-    /// Show the erasure of a subject on each node; exit code 7 until every node has carried it out
+    /// Show whether a person's payloads are erased on each node; exit code 7 while an erasure is in progress
     #[command(after_help = "Example:\n  proofline payload erasure --issuer https://idp.acme.example --subject 00u1 --tenant acme")]
-    Erasure(SubjectArguments),
+    Status(SubjectArguments),
+    /// Protect payloads from erasure: legal holds
+    #[command(subcommand)]
+    Hold(hold::HoldCommand),
+    /// Set and show how long payloads are kept
+    #[command(subcommand)]
+    Retention(retention::RetentionCommand),
 }
 
 #[derive(Debug, Args)]
@@ -128,33 +137,6 @@ pub(crate) struct EraseArguments {
     signing: SigningArguments,
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum RetentionCommand {
-    /// Set how many days payloads of a tenant are kept, at least 183; takes two registrars
-    #[command(
-        after_help = "Example:\n  proofline retention set 400 --tenant acme --reason 'AI Act 19(1)' --signer alice=alice.key.pem --signer bob=bob.key.pem"
-    )]
-    Set {
-        /// Days to keep payloads
-        days: u32,
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// Reason, recorded in the log
-        #[arg(long)]
-        reason: String,
-        #[command(flatten)]
-        signing: SigningArguments,
-    },
-    /// Show the retention of a tenant, and the payloads that holds keep longer
-    #[command(after_help = "Example:\n  proofline retention show --tenant acme")]
-    Show {
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-    },
-}
-
 pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         PayloadCommand::Commit(it) => commit(&it),
@@ -165,16 +147,9 @@ pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Co
             let erase = v1::EraseSubject { tenant_id: tenant, issuer, subject, ground };
             submit(Action::EraseSubject(erase), &signing, &connect()?).await
         }
-        PayloadCommand::Erasure(it) => erasure(it, &connect()?).await,
-    }
-}
-
-pub(super) async fn retention(command: RetentionCommand, connection: &Connection) -> Result<CommandOutput> {
-    match command {
-        RetentionCommand::Set { days, tenant, reason, signing } => {
-            submit(Action::SetRetention(v1::SetRetention { tenant_id: tenant, days, reason }), &signing, connection).await
-        }
-        RetentionCommand::Show { tenant } => show(&tenant, connection).await,
+        PayloadCommand::Status(it) => erasure(it, &connect()?).await,
+        PayloadCommand::Hold(it) => hold::run(it, &connect()?).await,
+        PayloadCommand::Retention(it) => retention::run(it, &connect()?).await,
     }
 }
 
@@ -310,29 +285,4 @@ async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result
     );
     let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
     Ok(CommandOutput::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, text).with_exit(exit))
-}
-
-async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let report = connection.client.retention(tenant).await?;
-    let setting = match report.days {
-        0 => "none: nothing is deleted by age".to_owned(),
-        days => format!("{days} days, set by entry {}", report.set_by_index),
-    };
-    let oldest = match report.oldest_unix_ns {
-        0 => String::new(),
-        at => format!("entry {} at {}", report.oldest_index, describe::time(at)),
-    };
-    let mut text = facts([
-        ("floor", format!("{} days", report.floor_days)),
-        ("setting", setting),
-        ("payloads", format!("{} ({} bytes) on the node that answers", report.payloads, report.bytes)),
-        ("oldest", oldest),
-        ("kept by holds", format!("{} past their time", report.kept_by_holds)),
-    ]);
-    let rows = report.holds.iter().map(|hold| {
-        let target = hold.target.as_ref().map_or_else(String::new, describe::target);
-        [hold.hold_id.to_string(), target, hold.matter.clone(), hold.authority.clone()]
-    });
-    text += &table(["HOLD", "ON", "MATTER", "AUTHORITY"], rows);
-    Ok(CommandOutput::new("proofline.retention/v1", form::to_json("RetentionReport", &report)?, text))
 }

@@ -1,5 +1,6 @@
 //! `proofline session`
 
+pub(crate) mod blast_radius;
 pub(super) mod newest;
 
 use anyhow::Result;
@@ -10,7 +11,7 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{TreeSize, escape};
 use serde_json::json;
 
-use super::{entry::entries_in_words, findings::FindingCounts, sealed, session_state::ContainmentState, signing::submit, suggestion};
+use super::{findings::FindingCounts, log::show::entries_in_words, sealed, session_state::ContainmentState, signing::submit, suggestion};
 use crate::{
     arguments::SigningArguments,
     connection::Connection,
@@ -56,6 +57,8 @@ pub(crate) enum SessionCommand {
         #[command(flatten)]
         signing: SigningArguments,
     },
+    /// Count what a session reached: systems, resources, sessions, agents
+    BlastRadius(blast_radius::BlastRadiusArguments),
 }
 
 #[derive(Debug, Args)]
@@ -84,6 +87,7 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
             let seal = v1::SealSession { tenant_id, session_id, reason };
             suggestion::with_suggestion(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
         }
+        SessionCommand::BlastRadius(it) => blast_radius::run(it, connection).await,
     }
 }
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use proofline_proto::v1::{self, ContainmentAction, TargetKind};
 use serde_json::{Value, json};
 
-use super::containment::containments;
+use super::contain::containments;
 use crate::{connection::Connection, form};
 
 #[derive(Clone, Debug, PartialEq)]

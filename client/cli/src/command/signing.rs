@@ -13,7 +13,7 @@ use proofline_proto::v1::{self, SignedCommand, command::Action};
 use prost::Message as _;
 use serde_json::json;
 
-use super::entry::cosigners;
+use super::log::show::cosigners;
 use crate::{
     arguments::{PublicKeyArguments, SignerFile, SigningArguments},
     command_file::CommandFile,

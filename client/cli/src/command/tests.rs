@@ -1,10 +1,16 @@
-use clap::{CommandFactory as _, Parser as _};
+use clap::Args as _;
 
-use super::{role::RoleCommand, *};
+use super::{
+    access::{AccessCommand, role::RoleCommand},
+    lineage::LineageArguments,
+    log::LogCommand,
+    session::SessionCommand,
+    *,
+};
 use crate::arguments::SignerFile;
 
 fn parse(line: &str) -> Result<Arguments, String> {
-    Arguments::try_parse_from(line.split_whitespace()).map_err(|error| error.to_string())
+    Arguments::from_line(Arguments::command(), line.split_whitespace()).map_err(|error| error.to_string())
 }
 
 /// Renders the help of a command and its subcommands.
@@ -19,7 +25,7 @@ fn help(command: &mut clap::Command, path: &str, out: &mut String) {
 
 #[test]
 fn the_arguments_are_consistent() {
-    Arguments::command().debug_assert();
+    program().debug_assert();
 }
 
 #[test]
@@ -46,7 +52,7 @@ fn every_command_that_does_something_has_an_example() {
 #[test]
 fn a_signer_is_an_operator_with_a_file() {
     let arguments = parse("proofline role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem").unwrap();
-    let Command::Role(RoleCommand::Grant(grant)) = arguments.command else { panic!("another command") };
+    let Command::Access(AccessCommand::Role(RoleCommand::Grant(grant))) = arguments.command else { panic!("another command") };
     assert_eq!(grant.signing.signers, [SignerFile { operator_id: "alice".to_owned(), file: "keys/a=1.pem".into() }]);
     for wrong in ["alice", "=file", "alice="] {
         assert!(parse(&format!("proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}")).is_err(), "{wrong}");
@@ -56,7 +62,7 @@ fn a_signer_is_an_operator_with_a_file() {
 #[test]
 fn the_session_of_a_blast_radius_is_typed_either_way() {
     for typed in ["proofline blast-radius run-42 --tenant t", "proofline blast-radius --session run-42 --tenant t"] {
-        let Command::BlastRadius(arguments) = parse(typed).unwrap().command else { panic!("another command") };
+        let Command::Session(SessionCommand::BlastRadius(arguments)) = parse(typed).unwrap().command else { panic!("another command") };
         assert_eq!(arguments.keys().session, ["run-42"], "{typed}");
     }
 }
@@ -106,18 +112,102 @@ fn words(line: &str) -> Vec<String> {
 
 #[test]
 fn every_example_of_the_help_has_what_the_command_needs() {
-    fn check(command: &clap::Command, found: &mut usize) {
-        let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        for words in examples(&text) {
-            *found += 1;
-            // Keys and digests are shortened for people.
-            if let Err(error) = Arguments::try_parse_from(&words) {
-                assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation, "{words:?}: {error}");
-            }
+    let examples = all_examples(&Arguments::command());
+    assert!(examples.len() > 50, "{} examples are found", examples.len());
+    for words in examples {
+        // Without the old names. Keys and digests are shortened for people.
+        if let Err(error) = Arguments::try_parse_from(&words) {
+            assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation, "{words:?}: {error}");
         }
-        command.get_subcommands().for_each(|below| check(below, found));
     }
-    let mut found = 0;
-    check(&Arguments::command(), &mut found);
-    assert!(found > 50, "{found} examples are found");
+}
+
+/// Every top-level command of release 0.2, with its subcommands.
+const RELEASED: &str = "join person collector node log-server answer; admit; keys generate lock show; collector register revoke list head; \
+    agent register revoke state list; operator register revoke list; role grant revoke list; \
+    contain suspend revoke credential agent instance server halt; containment list watch effect release; \
+    outlet key register list deliveries resume verify remove; rules check test simulate activate show schema; decision export check; \
+    approval list show grant deny withdraw; unresolved; incident open advance scope list; hold place release list; \
+    payload commit put get erase erasure; retention set show; purpose declare list; server register list; tool list pin accept; \
+    node register retire policy; membership add remove; log list prepare end sign confirm; upgrade; command show sign submit; \
+    genesis create show; append; propose; outcome; import otlp ocsf; console; session list show seal; entry; lineage; blast-radius; \
+    review action authority access coverage unasked collector; evidence export controls; prove; verify; checkpoint; status; tail; archive; \
+    backup; archive-check; replay; completions";
+
+#[test]
+fn the_help_lists_few_commands_and_leaves_names_for_later_ones() {
+    let reserved = ["search", "connect", "doctor", "audit"];
+    let program = program();
+    let listed = program.get_subcommands().filter(|it| !it.is_hide_set()).count();
+    assert!(listed + reserved.len() <= 21, "{listed} commands");
+    assert_eq!(listed, Arguments::command().get_subcommands().count(), "an old name is listed");
+    assert!(reserved.iter().all(|name| program.find_subcommand(name).is_none()));
+}
+
+#[test]
+fn old_names_are_hidden_in_current_groups_and_listed_in_their_own() {
+    let help = |line| parse(line).unwrap_err();
+    assert!(!help("proofline log --help").contains("prepare"));
+    assert!(!help("proofline payload --help").contains("\n  erasure"));
+    assert!(help("proofline membership --help").contains("\n  remove"));
+}
+
+#[test]
+fn every_released_command_has_its_help_under_its_released_name() {
+    assert_eq!(RELEASED.split(';').count(), 48);
+    for group in RELEASED.split(';') {
+        let mut names = group.split_whitespace();
+        let first = names.next().unwrap();
+        for path in names.map(|name| format!("{first} {name}")).chain([first.to_owned()]) {
+            let help = parse(&format!("proofline {path} --help")).unwrap_err();
+            assert!(help.contains(&format!("Usage: proofline {path} ")), "{path}: {help}");
+        }
+    }
+}
+
+#[test]
+fn every_old_name_means_the_same_as_its_current_one() {
+    let meaning = |words: &[String]| {
+        Arguments::from_line(Arguments::command(), words).map(|parsed| format!("{parsed:?}")).map_err(|error| error.kind())
+    };
+    let examples = all_examples(&Arguments::command());
+    for (old, current) in legacy::RENAMED {
+        let prefix = words(&format!("proofline {current}"));
+        let mut parsed = 0;
+        for example in examples.iter().filter(|example| example.starts_with(&prefix)) {
+            // Examples shorten keys and digests.
+            let whole = |word: &String| if word.contains("...") { "1".repeat(64) } else { word.clone() };
+            let rest: Vec<_> = example[prefix.len()..].iter().map(whole).collect();
+            let expected = meaning(&[&prefix[..], &rest].concat());
+            assert_eq!(meaning(&[words(&format!("proofline {old}")), rest].concat()), expected, "{old}");
+            parsed += usize::from(expected.is_ok());
+        }
+        assert!(parsed > 0, "no example of `{current}` parses");
+    }
+}
+
+#[test]
+fn global_options_may_stand_anywhere_around_an_old_name() {
+    assert!(GlobalOptions::augment_args(clap::Command::new("")).get_arguments().all(|it| it.get_action().takes_values()));
+    let expected = format!("{:?}", parse("proofline cluster trust-policy --out policy --node node --profile policy -o json").unwrap());
+    for line in [
+        "proofline --node node --profile policy -o json node policy --out policy",
+        "proofline --node=node node --profile policy -ojson policy --out policy",
+        "proofline -o=json node --node node policy --out policy --profile=policy",
+    ] {
+        assert_eq!(format!("{:?}", parse(line).unwrap()), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_query_of_the_log_is_a_lineage_of_depth_zero() {
+    let options = "--agent a --resource r --tenant t --from 3 --to 9 --purpose p --verdict deny --format csv";
+    let Command::Log(LogCommand::Query(query)) = parse(&format!("proofline log query {options}")).unwrap().command else { panic!() };
+    let Command::Lineage(lineage) = parse(&format!("proofline lineage --depth 0 {options}")).unwrap().command else { panic!() };
+    assert_eq!(format!("{:?}", LineageArguments::from(*query)), format!("{lineage:?}"));
+}
+
+fn all_examples(command: &clap::Command) -> Vec<Vec<String>> {
+    let own = examples(&command.get_after_help().map(ToString::to_string).unwrap_or_default());
+    own.into_iter().chain(command.get_subcommands().flat_map(all_examples)).collect()
 }

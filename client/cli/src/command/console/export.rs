@@ -11,8 +11,10 @@ use super::{
     visit::RequestContext,
 };
 use crate::{
-    arguments::{EvidenceArguments, EvidenceCommand, ProveArguments},
-    command::{evidence, prove},
+    command::evidence::{
+        export::{self, EvidenceArguments},
+        prove::{self, ProveArguments},
+    },
     exit::Exit,
 };
 
@@ -63,7 +65,7 @@ pub(super) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
             [one] => one.chars().take(80).collect(),
             _ => "selection".to_owned(),
         };
-        (format!("{name}.evidence.zip"), evidence::run(EvidenceCommand::Export(Box::new(arguments)), || Ok(connection.clone())).await?)
+        (format!("{name}.evidence.zip"), export::run(arguments, connection).await?)
     };
     // A file that does not verify is evidence against the ledger, so the user gets it too.
     let warning = match answer.exit {

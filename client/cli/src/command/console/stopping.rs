@@ -16,7 +16,7 @@ use super::{
     visit::RequestContext,
 };
 use crate::{
-    command::{containment::containments, session_state::ContainmentState},
+    command::{contain::containments, session_state::ContainmentState},
     exit::is_unknown_session,
 };
 

@@ -14,7 +14,7 @@ use proofline_proto::v1;
 use proofline_tools::Pseudonyms;
 
 use super::{query::QueryParams, shell::CommandLine};
-use crate::{arguments::SignerFile, command::collector::collectors, connection::Connection, exit::Exit};
+use crate::{arguments::SignerFile, command::access::collector::collectors, connection::Connection, exit::Exit};
 
 const ROLES_CACHE_TTL: Duration = Duration::from_mins(1);
 const FLASHES_MAX: usize = 32;

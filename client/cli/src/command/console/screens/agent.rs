@@ -8,6 +8,7 @@ use proofline_client::{AccessReview, review_access};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::LogEntry;
 
+use crate::command::agent::{agents, purpose::declared};
 use crate::command::console::{
     frame::PageContent,
     html::{self, Tone, badge, panel, table, text, text_or, time, words},
@@ -18,7 +19,6 @@ use crate::command::console::{
     view::{Screen, View},
     visit::RequestContext,
 };
-use crate::command::{agent::agents, purpose::declared};
 
 #[derive(Default)]
 pub(super) struct AgentScreen {

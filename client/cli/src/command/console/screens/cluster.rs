@@ -19,7 +19,11 @@ use crate::command::console::{
     view::{Screen, View},
     visit::RequestContext,
 };
-use crate::command::{approval::now_ns, collector::collectors, outlet, status};
+use crate::command::{
+    access::collector::collectors,
+    approval::now_ns,
+    cluster::{outlet, status},
+};
 
 /// A collector, with its entry count in the current quota hour.
 pub(super) struct CollectorActivity {

@@ -17,7 +17,7 @@ use crate::command::console::{
     view::{Screen, View},
     visit::RequestContext,
 };
-use crate::command::{outlet::outlets, sealed};
+use crate::command::{cluster::outlet::outlets, sealed};
 
 #[derive(Default)]
 pub(super) struct DecideScreen {

@@ -18,8 +18,8 @@ use crate::command::console::{
 };
 use crate::{
     command::{
-        entry::{cosigners, entries_in_words},
         findings::RuleDescriptions,
+        log::show::{cosigners, entries_in_words},
         review::label,
     },
     describe::DecodedEntry,

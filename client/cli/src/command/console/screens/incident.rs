@@ -24,7 +24,7 @@ use crate::command::console::{
     view::{Screen, View},
     visit::RequestContext,
 };
-use crate::command::{findings::RuleDescriptions, incident::incidents, outlet::outlets};
+use crate::command::{cluster::outlet::outlets, findings::RuleDescriptions, incident::incidents};
 
 const ACTIONS_SHOWN: usize = 20;
 /// Containments whose effects the page shows. Each of the others has a page of its own.

@@ -16,7 +16,7 @@ use crate::command::console::{
     view::{Screen, View},
     visit::RequestContext,
 };
-use crate::command::{collector::collectors, containment::containments, incident::incidents, session::newest};
+use crate::command::{access::collector::collectors, contain::containments, incident::incidents, session::newest};
 
 const KINDS: [Dimension; 9] = [
     Dimension::Session,

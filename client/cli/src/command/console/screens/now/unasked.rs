@@ -7,17 +7,17 @@ use proofline_client::ReportedAccesses;
 use proofline_proto::v1::Dimension;
 use proofline_verifier::LogEntry;
 
-use crate::command::console::{
-    html::{self, SECOND_NS, Tone, badge, number, table, text, time},
-    shell::CommandLine,
-    visit::RequestContext,
-};
-use crate::command::{
-    approval::now_ns,
-    unasked::{ActorKind, TenantCollectors, UnexplainedAccesses},
-};
 use crate::{
     arguments::{INTENT_WINDOW_S, WindowArguments, WindowBound},
+    command::{
+        approval::now_ns,
+        console::{
+            html::{self, SECOND_NS, Tone, badge, number, table, text, time},
+            shell::CommandLine,
+            visit::RequestContext,
+        },
+        review::unasked::{ActorKind, TenantCollectors, UnexplainedAccesses},
+    },
     describe,
 };
 

@@ -1,0 +1,191 @@
+//! Arguments that queries share: start keys, scope, window and filters.
+
+use std::str::FromStr;
+
+use clap::{Args, ValueEnum};
+use proofline_proto::v1::{Dimension, LineageDirection, Verdict};
+
+/// Help heading of the options that limit a query. It follows the start keys.
+const SCOPE: &str = "Scope";
+pub(crate) const FILTERS: &str = "Filters";
+/// Default time after an intent within which it explains an access.
+pub(crate) const INTENT_WINDOW_S: u64 = 300;
+
+/// Start keys of a query; each is repeatable.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct KeyArguments {
+    /// Start from a session; each of these keys is repeatable
+    #[arg(long, value_name = "ID")]
+    pub(crate) session: Vec<String>,
+    /// Start from an agent
+    #[arg(long, value_name = "ID")]
+    pub(crate) agent: Vec<String>,
+    /// Start from a person or another principal: issuer, a space, subject
+    #[arg(long, value_name = "\"ISSUER SUBJECT\"")]
+    pub(crate) principal: Vec<String>,
+    /// Start from a resource
+    #[arg(long, value_name = "URI")]
+    pub(crate) resource: Vec<String>,
+    /// Start from a tool
+    #[arg(long, value_name = "SERVER/NAME")]
+    pub(crate) tool: Vec<String>,
+    /// Start from an MCP server
+    #[arg(long, value_name = "ID")]
+    pub(crate) server: Vec<String>,
+    /// Start from a system, such as a database
+    #[arg(long, value_name = "NAME")]
+    pub(crate) system: Vec<String>,
+    /// Start from a credential
+    #[arg(long, value_name = "ID")]
+    pub(crate) credential: Vec<String>,
+    /// Start from a collector; needs no --tenant
+    #[arg(long, value_name = "ID")]
+    pub(crate) collector: Vec<String>,
+    /// Start from the findings of a rule
+    #[arg(long, value_name = "ID")]
+    pub(crate) rule: Vec<String>,
+    /// Tenant of the keys
+    #[arg(long, env = "PROOFLINE_TENANT", value_name = "TENANT")]
+    pub(crate) tenant: Option<String>,
+}
+
+/// Direction, depth and window of a query.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ScopeArguments {
+    /// On whose authority it acted (up), what it touched (down), or both
+    #[arg(long, value_enum, default_value_t = DirectionName::Both, help_heading = SCOPE)]
+    pub(crate) direction: DirectionName,
+    /// Steps to follow from key to key, at most 32; 0 shows only the entries of the keys themselves
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(0..=32), help_heading = SCOPE)]
+    pub(crate) depth: u32,
+    /// Follow only keys of this kind, repeatable
+    #[arg(long, value_enum, value_name = "KIND", help_heading = SCOPE)]
+    pub(crate) kind: Vec<KindName>,
+    /// Start at this entry index, or at this time of commit (RFC 3339)
+    #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
+    pub(crate) from: Option<WindowBound>,
+    /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+    #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
+    pub(crate) to: Option<WindowBound>,
+    /// Purpose of the query: recorded in the log with your identity
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(crate) purpose: String,
+}
+
+/// Filters on the entries that are shown. The proof covers the whole result, including hidden entries.
+#[derive(Debug, Args)]
+pub(crate) struct FilterArguments {
+    /// Show only entries with this verdict
+    #[arg(long, value_enum, help_heading = FILTERS)]
+    pub(crate) verdict: Option<VerdictName>,
+    /// Show only what happened at this time (RFC 3339) or later, by the collector's clock
+    #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    pub(crate) happened_from: Option<u64>,
+    /// Show only what happened before this time, by the collector's clock
+    #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    pub(crate) happened_to: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DirectionName {
+    Up,
+    Down,
+    Both,
+    None,
+}
+
+/// Window and purpose of a query.
+#[derive(Debug, Args)]
+pub(crate) struct WindowArguments {
+    /// Start at this entry index, or at this time of commit (RFC 3339)
+    #[arg(long, value_name = "INDEX|TIME")]
+    pub(crate) from: Option<WindowBound>,
+    /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+    #[arg(long, value_name = "INDEX|TIME")]
+    pub(crate) to: Option<WindowBound>,
+    /// Purpose of the query: recorded in the log with your identity
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(crate) purpose: String,
+}
+
+impl DirectionName {
+    pub(crate) fn direction(self) -> LineageDirection {
+        match self {
+            Self::Up => LineageDirection::Up,
+            Self::Down => LineageDirection::Down,
+            Self::Both => LineageDirection::Both,
+            Self::None => LineageDirection::Unspecified,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum KindName {
+    Session,
+    Agent,
+    Principal,
+    Resource,
+    Tool,
+    Server,
+    System,
+    Credential,
+}
+
+impl KindName {
+    pub(crate) fn dimension(self) -> Dimension {
+        match self {
+            Self::Session => Dimension::Session,
+            Self::Agent => Dimension::Agent,
+            Self::Principal => Dimension::Principal,
+            Self::Resource => Dimension::Resource,
+            Self::Tool => Dimension::Tool,
+            Self::Server => Dimension::Server,
+            Self::System => Dimension::System,
+            Self::Credential => Dimension::Credential,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum VerdictName {
+    Allow,
+    Deny,
+    RequireApproval,
+    StepUp,
+}
+
+impl VerdictName {
+    pub(crate) fn verdict(self) -> Verdict {
+        match self {
+            Self::Allow => Verdict::Allow,
+            Self::Deny => Verdict::Deny,
+            Self::RequireApproval => Verdict::RequireApproval,
+            Self::StepUp => Verdict::StepUp,
+        }
+    }
+}
+
+/// A bound of a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WindowBound {
+    Index(u64),
+    UnixNs(u64),
+}
+
+impl FromStr for WindowBound {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Ok(index) = text.parse() {
+            return Ok(Self::Index(index));
+        }
+        unix_ns(text).map(Self::UnixNs).map_err(|_| "expected an entry index or an RFC 3339 time, such as 2026-07-01T00:00:00Z".to_owned())
+    }
+}
+
+/// Parses an RFC 3339 time into nanoseconds since the Unix epoch.
+pub(crate) fn unix_ns(text: &str) -> Result<u64, String> {
+    let time: Option<jiff::Timestamp> = text.parse().ok();
+    let unix_ns = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok()).filter(|unix_ns| *unix_ns > 0);
+    unix_ns.ok_or_else(|| "expected an RFC 3339 time, such as 2026-07-01T00:00:00Z".to_owned())
+}

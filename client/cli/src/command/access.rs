@@ -1,0 +1,50 @@
+//! `proofline access`: who may call the ledger, and who may sign its commands.
+
+pub(super) mod admit;
+pub(super) mod collector;
+pub(super) mod command_file;
+pub(super) mod join;
+pub(super) mod keys;
+pub(super) mod operator;
+pub(super) mod role;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use crate::{connection::Connection, output::CommandOutput};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessCommand {
+    /// Request access to a ledger as a person, a collector or a node, and install the answer
+    #[command(subcommand)]
+    Join(join::arguments::JoinCommand),
+    /// Admit people, collectors and nodes that requested access
+    Admit(admit::AdmitArguments),
+    /// Grant, revoke and list the roles of client certificates: what their holders may call
+    #[command(subcommand)]
+    Role(role::RoleCommand),
+    /// Register, revoke and list the signing keys of operators: what they may sign
+    #[command(subcommand)]
+    Operator(operator::OperatorCommand),
+    /// Register, revoke and list collectors
+    #[command(subcommand)]
+    Collector(collector::CollectorCommand),
+    /// Make, encrypt and show key files
+    #[command(subcommand)]
+    Keys(keys::KeysCommand),
+    /// Show, sign and submit command files that need a second signature
+    #[command(subcommand, name = "command")]
+    CommandFile(command_file::CommandFileCommand),
+}
+
+pub(super) async fn run(command: AccessCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        AccessCommand::Join(it) => join::run(it),
+        AccessCommand::Admit(it) => admit::run(it, connect).await,
+        AccessCommand::Role(it) => role::run(it, &connect()?).await,
+        AccessCommand::Operator(it) => operator::run(it, &connect()?).await,
+        AccessCommand::Collector(it) => collector::run(it, &connect()?).await,
+        AccessCommand::Keys(it) => keys::run(it),
+        AccessCommand::CommandFile(it) => command_file::run(it, connect).await,
+    }
+}

@@ -1,0 +1,129 @@
+//! Admission to a running ledger: each request becomes commands that registrars sign.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
+use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
+use proofline_joining::{JoinRequest, RequestedIdentity};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::{command_authority, decode_canonical};
+use prost::Message as _;
+
+use super::{
+    AdmissionResult, AdmitArguments, RequestFile, answer, ensure_no_name_twice,
+    new_log::{grants, operator},
+    new_node::{self, NewNode},
+    policy, write_answer,
+};
+use crate::{
+    arguments::VantageName,
+    command::signing::{send, signatories},
+    connection::Connection,
+};
+
+/// Long enough for the second registrar to sign.
+const COMMAND_LIFETIME: Duration = Duration::from_secs(8 * 3_600);
+
+pub(super) async fn admit(files: &mut [RequestFile], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<AdmissionResult>> {
+    ensure_no_name_twice(files)?;
+    let logs = connection.client.learn_logs().await?;
+    let nodes = files.iter().filter(|it| matches!(it.request.wants, RequestedIdentity::Node { .. })).count();
+    ensure!(nodes <= 1, "admit one node at a time: each must catch up before the next one joins");
+    let replacement = if nodes == 0 { None } else { Some(NewNode::of(files, arguments, connection).await?) };
+    let signatories = signatories(&arguments.signers, connection)?;
+    let text = policy(&connection.profile.policy)?;
+    let endpoints: Vec<String> = connection.profile.endpoints.iter().map(ToString::to_string).collect();
+    let mut outcomes = Vec::new();
+    for it in files.iter_mut() {
+        let actions = actions(it, replacement.as_ref());
+        let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
+        if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
+            it.request.commands = signed.iter().map(|(command, _)| hex::encode(command.encode_to_vec())).collect();
+            it.request.write(&it.path, IfExists::Replaced)?;
+            outcomes.push(AdmissionResult::Pending { whom: "another registrar" });
+            continue;
+        }
+        for (command, _) in signed {
+            submit(command, connection).await.with_context(|| it.path.display().to_string())?;
+        }
+        let mut answer = answer(it, &connection.profile.origin, &text, &endpoints)?;
+        if let Some(replacement) = replacement.as_ref().filter(|_| matches!(it.request.wants, RequestedIdentity::Node { .. })) {
+            answer.place = Some(replacement.place(it, connection).await?);
+        }
+        outcomes.push(write_answer(it, &answer)?);
+    }
+    if let Some((replacement, AdmissionResult::Admitted { answer, fingerprint })) =
+        replacement.as_ref().zip(outcomes.iter().find(|it| matches!(it, AdmissionResult::Admitted { .. })))
+    {
+        new_node::wait(replacement, answer, fingerprint, connection).await?;
+    }
+    Ok(outcomes)
+}
+
+fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
+    let grant = |grant| Action::GrantRole(v1::GrantRole { grant: Some(grant) });
+    match &file.request.wants {
+        RequestedIdentity::Person { .. } => {
+            let operator = operator(file).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
+            grants(file).into_iter().map(grant).chain(operator).collect()
+        }
+        RequestedIdentity::Collector { tenant, vantages, agents } => {
+            let vantage = |name: &String| VantageName::from_str(name, true).ok().map(|it| v1::Vantage::from(it).into());
+            let registration = v1::RegisterCollector {
+                collector_id: file.request.name.clone(),
+                public_key: file.signing_key(),
+                spiffe_id: file.spiffe_id(),
+                tenant_id: tenant.clone(),
+                agents: agents.clone(),
+                vantages: vantages.iter().filter_map(vantage).collect(),
+                ..Default::default()
+            };
+            // The role lets the collector watch containments.
+            let role = v1::RoleGrant { spiffe_id: file.spiffe_id(), role: v1::Role::Collector.into(), tenant_id: tenant.clone() };
+            vec![Action::RegisterCollector(registration), grant(role)]
+        }
+        RequestedIdentity::Node { .. } => replacement.map(|it| it.actions(file)).unwrap_or_default(),
+    }
+}
+
+/// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
+/// needs.
+fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
+    let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
+    let earlier: Vec<v1::SignedCommand> =
+        request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
+    let sign = |action: Action| {
+        let needed = command_authority(&action).1;
+        let bytes = v1::Command { action: Some(action.clone()) }.encode_to_vec();
+        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > now && it.origin == origin);
+        let command = match known {
+            Some(known) => {
+                let mut command = known.clone();
+                for signatory in by.iter().filter(|by| !known.signatures.iter().any(|it| it.operator_id == by.operator_id)) {
+                    signatory.sign(&mut command)?;
+                }
+                command
+            }
+            None => sign_command(origin, action, SystemTime::now() + COMMAND_LIFETIME, by)?,
+        };
+        Ok((command, needed))
+    };
+    actions.into_iter().map(sign).collect()
+}
+
+/// Submits a command. Idempotent: one that an earlier attempt committed counts as success.
+async fn submit(command: v1::SignedCommand, connection: &Connection) -> Result<()> {
+    match send(command, connection).await {
+        Ok(answer) => {
+            anstream::eprint!("{}", answer.text);
+            Ok(())
+        }
+        Err(error) if is_done(&error) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_done(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(CommandError::Call(CallError::Refused(refusal))) if refusal.reason == Reason::AlreadyDone)
+}

@@ -1,0 +1,163 @@
+//! `proofline collector`
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use proofline_client::{CallError, Link};
+use proofline_proto::v1::{self, command::Action};
+use serde_json::{Value, json};
+
+use crate::{
+    arguments::{PublicKeyArguments, SigningArguments, VantageName},
+    command::signing::submit,
+    connection::Connection,
+    form,
+    output::{CommandOutput, facts, table},
+};
+
+const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CollectorCommand {
+    /// Register a collector, or replace its key and scope
+    #[command(after_help = "Example:\n  proofline collector register gateway --key gateway.key.pem \
+        --spiffe-id spiffe://acme.example/collector/gateway --tenant acme --vantage gateway-observed --signer alice=alice.key.pem")]
+    Register(Box<CollectorRegistration>),
+    /// Revoke a collector: the ledger then rejects everything that it signs
+    #[command(after_help = "Example:\n  proofline collector revoke gateway --reason 'host compromised' --signer alice=alice.key.pem")]
+    Revoke {
+        /// Collector id
+        id: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: SigningArguments,
+    },
+    /// List collectors
+    #[command(after_help = "Examples:\n  proofline collector list\n  proofline collector list --tenant acme")]
+    List {
+        /// List only collectors of this tenant [default: all, which needs a role for all tenants]
+        #[arg(long, value_name = "TENANT")]
+        tenant: Option<String>,
+    },
+    /// Show the newest batch of a lane; needs the collector's own certificate
+    #[command(after_help = "Example:\n  proofline collector head gateway --lane 0")]
+    Head {
+        /// Collector id
+        id: String,
+        /// Lane
+        #[arg(long, default_value_t = 0)]
+        lane: u32,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CollectorRegistration {
+    /// Collector id
+    id: String,
+    #[command(flatten)]
+    public_key: PublicKeyArguments,
+    /// SPIFFE id in the collector's client certificate
+    #[arg(long, value_name = "URI")]
+    spiffe_id: String,
+    /// Tenant whose events it may send
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Agent whose events it may send, repeatable
+    #[arg(long = "agent", value_name = "AGENT_ID", default_value = "*")]
+    agents: Vec<String>,
+    /// Where it observes events, repeatable
+    #[arg(long = "vantage", value_enum, default_value = "self-reported")]
+    vantages: Vec<VantageName>,
+    /// Limit of events per hour; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    events_per_hour: u64,
+    /// Limit of new sessions per hour; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    sessions_per_hour: u64,
+    /// Limit of payload bytes per hour that events commit to; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    payload_bytes_per_hour: u64,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> Result<CommandOutput> {
+    match command {
+        CollectorCommand::Register(it) => register(*it, connection).await,
+        CollectorCommand::Revoke { id, reason, signing } => {
+            let action = Action::RevokeCollector(v1::RevokeCollector { collector_id: id, reason });
+            submit(action, &signing, connection).await
+        }
+        CollectorCommand::List { tenant } => list(&tenant.unwrap_or_default(), connection).await,
+        CollectorCommand::Head { id, lane } => head(id, lane, connection).await,
+    }
+}
+
+async fn register(arguments: CollectorRegistration, connection: &Connection) -> Result<CommandOutput> {
+    let action = Action::RegisterCollector(v1::RegisterCollector {
+        public_key: arguments.public_key.load()?,
+        collector_id: arguments.id,
+        spiffe_id: arguments.spiffe_id,
+        tenant_id: arguments.tenant,
+        agents: arguments.agents,
+        vantages: arguments.vantages.into_iter().map(|name| v1::Vantage::from(name).into()).collect(),
+        events_per_hour: arguments.events_per_hour,
+        sessions_per_hour: arguments.sessions_per_hour,
+        payload_bytes_per_hour: arguments.payload_bytes_per_hour,
+    });
+    submit(action, &arguments.signing, connection).await
+}
+
+/// Lists the collectors of a tenant; of all tenants if `tenant` is empty.
+pub(crate) async fn collectors(tenant: &str, connection: &Connection) -> Result<Vec<v1::CollectorSummary>, CallError> {
+    let ask = |link: Link, after_collector_id| {
+        let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
+        async move { link.control_api().list_collectors(request).await }
+    };
+    let mut found = connection.all_pages(ask, |page| (page.collectors, page.next_after)).await?;
+    // A node of an earlier release lists those of all tenants.
+    found.retain(|it| tenant.is_empty() || it.registration.as_ref().is_some_and(|of| of.tenant_id == tenant));
+    Ok(found)
+}
+
+pub(crate) async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let found = collectors(tenant, connection).await?;
+    let json = found.iter().map(|it| form::to_json("CollectorSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    Ok(CommandOutput::new("proofline.collectors/v1", json!({ "collectors": json }), table(HEADINGS, found.iter().map(row))))
+}
+
+const HEADINGS: [&str; 6] = ["COLLECTOR", "TENANT", "IDENTITY", "AGENTS", "PUBLIC KEY", "STATE"];
+
+fn row(collector: &v1::CollectorSummary) -> [String; 6] {
+    let registration = collector.registration.clone().unwrap_or_default();
+    let key: String = hex::encode(&registration.public_key).chars().take(16).collect();
+    let state = match collector.revoked_at_index {
+        0 => format!("registered at {}", collector.valid_from_index),
+        at => format!("revoked at {at}"),
+    };
+    [registration.collector_id, registration.tenant_id, registration.spiffe_id, registration.agents.join(" "), key, state]
+}
+
+async fn head(id: String, lane: u32, connection: &Connection) -> Result<CommandOutput> {
+    let request = v1::GetCollectorHeadRequest { collector_id: id, lane };
+    let call = |link: Link| {
+        let request = request.clone();
+        async move { link.ingest_api().get_collector_head(request).await }
+    };
+    let head = connection.client.call(call).await?;
+    let last = head.last.clone().unwrap_or_default();
+    let state = match (head.epoch, head.closed) {
+        (0, _) => "never opened",
+        (_, true) => "closed",
+        (_, false) => "open",
+    };
+    let text = facts([
+        ("lane", state.to_owned()),
+        ("epoch", head.epoch.to_string()),
+        ("last batch", format!("{} of epoch {}", last.sequence, last.epoch)),
+        ("digest", hex::encode(&last.digest)),
+    ]);
+    let json = json!({ "state": state, "head": form::to_json("GetCollectorHeadResponse", &head).unwrap_or(Value::Null) });
+    Ok(CommandOutput::new("proofline.collector-head/v1", json, text))
+}

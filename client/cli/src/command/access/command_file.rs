@@ -1,0 +1,90 @@
+//! `proofline command`
+
+use std::{
+    io::{self, BufRead as _, IsTerminal as _, Write as _},
+    path::PathBuf,
+};
+
+use anyhow::{Result, bail, ensure};
+use clap::Subcommand;
+
+use crate::{
+    arguments::{SignerFile, signer},
+    command::{
+        cluster::logs::await_successor,
+        signing::{send, written},
+    },
+    command_file::{CommandFile, SCHEMA},
+    connection::Connection,
+    output::CommandOutput,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CommandFileCommand {
+    /// Show a command and who has signed it
+    #[command(after_help = "Example:\n  proofline command show node-4.command")]
+    Show {
+        /// File that --sign-to wrote
+        file: PathBuf,
+    },
+    /// Show a command, and add your signature; works offline
+    #[command(after_help = "Example:\n  proofline command sign node-4.command --signer bob=bob.key.pem")]
+    Sign {
+        /// File that --sign-to wrote; your signature is added to it
+        file: PathBuf,
+        /// Operator id and signing key file
+        #[arg(long, value_name = "OPERATOR=KEYFILE", value_parser = signer)]
+        signer: SignerFile,
+        /// Sign without a confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Submit a command that has all its signatures
+    #[command(after_help = "Example:\n  proofline command submit node-4.command")]
+    Submit {
+        /// File that --sign-to wrote
+        file: PathBuf,
+    },
+}
+
+pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        CommandFileCommand::Show { file } => {
+            let command = CommandFile::read(&file)?;
+            Ok(CommandOutput::new(SCHEMA, command.json(), command.text()))
+        }
+        CommandFileCommand::Sign { file, signer, yes } => {
+            let mut command = CommandFile::read(&file)?;
+            let signatory = signer.load()?;
+            if !yes {
+                confirm(&command, &signer)?;
+            }
+            command.sign(&signatory)?;
+            command.replace(&file)?;
+            Ok(written(&command, &file))
+        }
+        CommandFileCommand::Submit { file } => {
+            let (command, connection) = (CommandFile::read(&file)?, connect()?);
+            command.check_ledger(&connection.profile.origin)?;
+            let order = command.end_log().cloned();
+            let answer = send(command.into_signed(), &connection).await?;
+            Ok(match order {
+                Some(order) => await_successor(&order, answer, &connection).await,
+                None => answer,
+            })
+        }
+    }
+}
+
+/// Shows the command and prompts for a confirmation.
+fn confirm(command: &CommandFile, signer: &SignerFile) -> Result<()> {
+    ensure!(io::stdin().is_terminal(), "no terminal to confirm on: check the command with `proofline command show`, then give --yes");
+    anstream::eprint!("{}\nSign this as {}? [y/N] ", command.text(), proofline_verifier::escape(&signer.operator_id));
+    io::stderr().flush()?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    match answer.trim() {
+        "y" | "Y" | "yes" => Ok(()),
+        _ => bail!("not signed"),
+    }
+}

@@ -1,0 +1,143 @@
+//! Arguments of `proofline join`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+use proofline_joining::{Fingerprint, Role, SigningRole};
+
+use crate::arguments::VantageName;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum JoinCommand {
+    /// Request a certificate, a role and a profile for yourself
+    #[command(
+        after_help = "Examples:\n  proofline join person ann --tenant acme\n  proofline join person alice --signs registrar\n  proofline join person rita --signs responder --subject 00u7"
+    )]
+    Person {
+        /// Your name in the ledger [default: the account's]
+        #[arg(env = "USER")]
+        name: String,
+        /// Role of your certificate, which decides what you may call, repeatable [default: auditor; with --signs all three, for every
+        /// tenant]
+        #[arg(long = "role", value_enum)]
+        roles: Vec<RoleName>,
+        /// Tenant whose records you need [default: with --signs all tenants]
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: Option<String>,
+        /// Role of your signing key, which decides what you may sign, repeatable
+        #[arg(long, value_enum)]
+        signs: Vec<SigningRoleName>,
+        /// Your subject at the identity provider, as in events: without it you cannot approve actions of agents
+        #[arg(long, default_value = "", hide_default_value = true)]
+        subject: String,
+        #[command(flatten)]
+        place: JoinPaths,
+    },
+    /// Request a certificate and a registration for a collector
+    #[command(after_help = "Example:\n  proofline join collector gateway --tenant acme --vantage gateway-observed")]
+    Collector {
+        /// Collector id
+        name: String,
+        /// Tenant whose events it sends
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Where it observes events, repeatable
+        #[arg(long = "vantage", value_enum, default_value = "self-reported")]
+        vantages: Vec<VantageName>,
+        /// Agent whose events it sends, repeatable
+        #[arg(long = "agent", value_name = "AGENT_ID", default_value = "*")]
+        agents: Vec<String>,
+        #[command(flatten)]
+        place: JoinPaths,
+    },
+    /// Request that this machine becomes a node of the cluster
+    #[command(after_help = "Example:\n  proofline join node node-4 --host node-4.example")]
+    Node {
+        /// Name of the node, which no node ever had [default: the machine's]
+        #[arg(env = "PROOFLINE_NODE")]
+        name: Option<String>,
+        /// Host name or address at which the other nodes reach it [default: the machine's name]
+        #[arg(long, env = "PROOFLINE_HOST")]
+        host: Option<String>,
+        /// Port for the other nodes
+        #[arg(long, default_value_t = 7400)]
+        peer_port: u16,
+        /// Port for clients
+        #[arg(long, default_value_t = 7443)]
+        client_port: u16,
+        /// Address for tiles, metrics and health checks
+        #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7480")]
+        tiles_listen: String,
+        #[command(flatten)]
+        place: JoinPaths,
+    },
+    /// Request a certificate and the auditor's role for a server of ended logs
+    #[command(after_help = "Example:\n  proofline join log-server shelf --host shelf.example")]
+    LogServer {
+        /// Name of the server
+        name: String,
+        /// Host name or address at which readers reach it
+        #[arg(long, env = "PROOFLINE_HOST")]
+        host: String,
+        #[command(flatten)]
+        place: JoinPaths,
+    },
+    /// Check the fingerprint of the answer, and write the profile or the configuration
+    #[command(after_help = "Examples:\n  proofline join answer\n  proofline join answer ann.answer")]
+    Answer {
+        /// Answer file [default: the one in this directory that is for your keys]
+        file: Option<PathBuf>,
+        /// Fingerprint that the registrar told you [default: the command asks]
+        #[arg(long)]
+        fingerprint: Option<Fingerprint>,
+        /// Directory of the keys [default: where `proofline join` puts them]
+        #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
+        dir: Option<PathBuf>,
+        /// For a node: write its files, but do not run `proofline-node init`
+        #[arg(long)]
+        no_init: bool,
+    },
+}
+
+/// Paths for keys and requests.
+#[derive(Debug, Args)]
+pub(crate) struct JoinPaths {
+    /// Directory for keys, profile and configuration [default: ~/.config/proofline; for a node /var/lib/proofline]
+    #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Request file to write [default: NAME.request]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum RoleName {
+    Auditor,
+    Responder,
+    Operator,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SigningRoleName {
+    Registrar,
+    Responder,
+}
+
+impl From<RoleName> for Role {
+    fn from(name: RoleName) -> Self {
+        match name {
+            RoleName::Auditor => Self::Auditor,
+            RoleName::Responder => Self::Responder,
+            RoleName::Operator => Self::Operator,
+        }
+    }
+}
+
+impl From<SigningRoleName> for SigningRole {
+    fn from(name: SigningRoleName) -> Self {
+        match name {
+            SigningRoleName::Registrar => Self::Registrar,
+            SigningRoleName::Responder => Self::Responder,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! `proofline role`
+
+use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
+use proofline_client::Link;
+use proofline_proto::v1::{self, command::Action};
+use serde_json::json;
+
+use crate::{
+    arguments::SigningArguments,
+    command::signing::submit,
+    connection::Connection,
+    form,
+    output::{CommandOutput, table},
+};
+
+const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RoleCommand {
+    /// Grant a role to a client certificate; it decides what the holder may call
+    #[command(after_help = "Example:\n  proofline role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    Grant(RoleArguments),
+    /// Revoke a role of a client certificate
+    #[command(after_help = "Example:\n  proofline role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    Revoke(RoleArguments),
+    /// List the roles of client certificates. `collector list` shows the collectors
+    #[command(after_help = "Example:\n  proofline role list")]
+    List,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RoleArguments {
+    /// SPIFFE id in the client certificate
+    spiffe_id: String,
+    /// Role of the certificate
+    #[arg(value_enum)]
+    role: RoleName,
+    /// Tenant whose data the role covers, or '*' for all
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    #[command(flatten)]
+    pub(crate) signing: SigningArguments,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum RoleName {
+    Collector,
+    Auditor,
+    Responder,
+    Operator,
+}
+
+impl From<RoleName> for v1::Role {
+    fn from(name: RoleName) -> Self {
+        match name {
+            RoleName::Collector => Self::Collector,
+            RoleName::Auditor => Self::Auditor,
+            RoleName::Responder => Self::Responder,
+            RoleName::Operator => Self::Operator,
+        }
+    }
+}
+
+pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<CommandOutput> {
+    let (action, signing) = match command {
+        RoleCommand::Grant(it) => (Action::GrantRole(v1::GrantRole { grant: Some(grant(&it)) }), it.signing),
+        RoleCommand::Revoke(it) => (Action::RevokeRole(v1::RevokeRole { grant: Some(grant(&it)) }), it.signing),
+        RoleCommand::List => return list(connection).await,
+    };
+    submit(action, &signing, connection).await
+}
+
+pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
+    let ask = |link: Link, after| {
+        let request = v1::ListGrantsRequest { after, page_size: PAGE_SIZE };
+        async move { link.control_api().list_grants(request).await }
+    };
+    let found = connection.all_pages(ask, |page| (page.grants, page.next_after)).await?;
+    let json = found.iter().map(|it| form::to_json("RoleGrant", it)).collect::<Result<Vec<_>, _>>()?;
+    let row = |of: &v1::RoleGrant| {
+        let role = of.role().as_str_name().trim_start_matches("ROLE_").to_ascii_lowercase();
+        [of.spiffe_id.clone(), role, of.tenant_id.clone()]
+    };
+    Ok(CommandOutput::new("proofline.roles/v1", json!({ "grants": json }), table(["IDENTITY", "ROLE", "TENANT"], found.iter().map(row))))
+}
+
+fn grant(arguments: &RoleArguments) -> v1::RoleGrant {
+    v1::RoleGrant {
+        spiffe_id: arguments.spiffe_id.clone(),
+        role: v1::Role::from(arguments.role).into(),
+        tenant_id: arguments.tenant.clone(),
+    }
+}

@@ -1,0 +1,127 @@
+//! `proofline purpose`
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
+use proofline_client::{CallError, Link};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::rfc3339_of_nanoseconds;
+use serde_json::json;
+
+use crate::{
+    arguments::SigningArguments,
+    command::signing::submit,
+    connection::Connection,
+    form,
+    output::{CommandOutput, table},
+};
+
+const PAGE_SIZE: u32 = 500;
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ClassificationName {
+    Public,
+    Internal,
+    Confidential,
+    Restricted,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PurposeCommand {
+    /// Declare what agents may do under this purpose, or replace the declaration
+    #[command(
+        after_help = "Example:\n  proofline purpose declare refunds --tenant acme --tool lookup --tool refund --resource 'crm://orders/*' \\\n      --classification-max confidential --valid-days 90 --signer alice=alice.key.pem"
+    )]
+    Declare(Box<PurposeArguments>),
+    /// List the declared purposes
+    #[command(after_help = "Example:\n  proofline purpose list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PurposeArguments {
+    /// Id, as in events
+    id: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Allowed tool, repeatable [default: any]
+    #[arg(long = "tool", value_name = "NAME")]
+    tools: Vec<String>,
+    /// Allowed resource, repeatable: a URI, or a prefix and a star [default: any]
+    #[arg(long = "resource", value_name = "URI")]
+    resources: Vec<String>,
+    /// Highest allowed classification of resources
+    #[arg(long, value_enum)]
+    classification_max: Option<ClassificationName>,
+    /// Allowed region of data, repeatable [default: any]
+    #[arg(long = "region", value_name = "NAME")]
+    regions: Vec<String>,
+    /// Days until the purpose expires [default: never]
+    #[arg(long, value_name = "DAYS")]
+    valid_days: Option<u32>,
+    /// Description for people
+    #[arg(long, default_value = "")]
+    description: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+pub(super) async fn run(command: PurposeCommand, connection: &Connection) -> Result<CommandOutput> {
+    match command {
+        PurposeCommand::Declare(it) => declare(*it, connection).await,
+        PurposeCommand::List { tenant } => purposes(&tenant, connection).await,
+    }
+}
+
+/// Returns every purpose that a tenant declared.
+pub(crate) async fn declared(tenant: &str, connection: &Connection) -> Result<Vec<v1::DeclarePurpose>, CallError> {
+    let ask = |link: Link, after_purpose_id| {
+        let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_purposes(request).await }
+    };
+    connection.all_pages(ask, |page| (page.purposes, page.next_after)).await
+}
+
+async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let found = declared(tenant, connection).await?;
+    let json = found.iter().map(|it| form::to_json("DeclarePurpose", it)).collect::<Result<Vec<_>, _>>()?;
+    let any = |names: &[String]| if names.is_empty() { "any".to_owned() } else { names.join(" ") };
+    let rows = found.iter().map(|it| {
+        let ends = if it.expires_unix_ns == 0 { "never".to_owned() } else { rfc3339_of_nanoseconds(it.expires_unix_ns) };
+        [it.purpose_id.clone(), any(&it.allowed_tools), any(&it.allowed_resources), any(&it.regions), ends, it.description.clone()]
+    });
+    let headings = ["PURPOSE", "TOOLS", "RESOURCES", "REGIONS", "ENDS", "DESCRIPTION"];
+    Ok(CommandOutput::new("proofline.purposes/v1", json!({ "purposes": json }), table(headings, rows)))
+}
+
+async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {
+    let PurposeArguments { id, tenant, tools, resources, classification_max, regions, valid_days, description, signing } = arguments;
+    let expires_unix_ns = match valid_days {
+        Some(days) => u64::try_from((SystemTime::now() + DAY * days).duration_since(UNIX_EPOCH)?.as_nanos())?,
+        None => 0,
+    };
+    let classification = classification_max.map_or(v1::Classification::Unspecified, |name| match name {
+        ClassificationName::Public => v1::Classification::Public,
+        ClassificationName::Internal => v1::Classification::Internal,
+        ClassificationName::Confidential => v1::Classification::Confidential,
+        ClassificationName::Restricted => v1::Classification::Restricted,
+    });
+    let declared = v1::DeclarePurpose {
+        tenant_id: tenant,
+        purpose_id: id,
+        allowed_tools: tools,
+        allowed_resources: resources,
+        classification_max: classification.into(),
+        regions,
+        expires_unix_ns,
+        description,
+    };
+    submit(Action::DeclarePurpose(declared), &signing, connection).await
+}

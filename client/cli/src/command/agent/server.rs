@@ -1,0 +1,91 @@
+//! `proofline server`
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use proofline_client::Link;
+use proofline_proto::v1::{self, command::Action};
+use serde_json::json;
+
+use crate::{
+    arguments::SigningArguments,
+    command::signing::submit,
+    connection::Connection,
+    describe, form,
+    output::{CommandOutput, table},
+};
+
+const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServerCommand {
+    /// Register an MCP server; rules may still object to one without --approved
+    #[command(
+        after_help = "Example:\n  proofline server register mcp-files --tenant acme --approved --business-owner ops --technical-owner it --signer alice=alice.key.pem"
+    )]
+    Register(Box<ServerArguments>),
+    /// List MCP servers, also unregistered ones that events name
+    #[command(after_help = "Example:\n  proofline server list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ServerArguments {
+    /// Id, as in events
+    id: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Display name
+    #[arg(long, default_value = "")]
+    name: String,
+    /// Who is responsible for its use
+    #[arg(long, default_value = "")]
+    business_owner: String,
+    /// Who operates it
+    #[arg(long, default_value = "")]
+    technical_owner: String,
+    /// Approve it for use by agents
+    #[arg(long)]
+    approved: bool,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+pub(super) async fn run(command: ServerCommand, connection: &Connection) -> Result<CommandOutput> {
+    match command {
+        ServerCommand::Register(it) => register(*it, connection).await,
+        ServerCommand::List { tenant } => list(&tenant, connection).await,
+    }
+}
+
+async fn register(arguments: ServerArguments, connection: &Connection) -> Result<CommandOutput> {
+    let ServerArguments { id, tenant, name, business_owner, technical_owner, approved, signing } = arguments;
+    let server = v1::RegisterServer { tenant_id: tenant, server_id: id, name, business_owner, technical_owner, approved };
+    submit(Action::RegisterServer(server), &signing, connection).await
+}
+
+async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let ask = |link: Link, after_server_id| {
+        let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_servers(request).await }
+    };
+    let found = connection.all_pages(ask, |page| (page.servers, page.next_after)).await?;
+    let json = found.iter().map(|it| form::to_json("ServerSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let headings = ["SERVER", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER"];
+    Ok(CommandOutput::new("proofline.servers/v1", json!({ "servers": json }), table(headings, found.into_iter().map(row))))
+}
+
+fn row(summary: v1::ServerSummary) -> [String; 5] {
+    let state = match &summary.registration {
+        None => "unregistered",
+        Some(it) if it.approved => "approved",
+        Some(_) => "registered",
+    };
+    let seen = describe::time(summary.first_seen_unix_ns);
+    let registration = summary.registration.unwrap_or_default();
+    [summary.server_id, state.to_owned(), seen, registration.business_owner, registration.technical_owner]
+}

@@ -1,0 +1,112 @@
+//! `proofline tool`
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use proofline_client::Link;
+use proofline_proto::v1::{self, command::Action};
+use serde_json::json;
+
+use crate::{
+    arguments::SigningArguments,
+    command::signing::submit,
+    connection::Connection,
+    describe, form,
+    output::{CommandOutput, table},
+};
+
+const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ToolCommand {
+    /// List tools and their definitions; marks those whose newest definition is not approved
+    #[command(after_help = "Example:\n  proofline tool list --tenant acme --drifted")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// List only tools whose newest definition is not approved
+        #[arg(long)]
+        drifted: bool,
+    },
+    /// Approve one definition of a tool, and no other
+    #[command(
+        after_help = "Example:\n  proofline tool pin query 3d40...9f --server crm --tenant acme --reason 'release 4 reviewed' --signer alice=alice.key.pem"
+    )]
+    Pin(PinArguments),
+    /// Approve one more definition of a tool
+    #[command(
+        after_help = "Example:\n  proofline tool accept query 71ac...02 --server crm --tenant acme --reason 'canary of release 5' --signer alice=alice.key.pem"
+    )]
+    Accept(PinArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PinArguments {
+    /// Name of the tool
+    tool: String,
+    /// SHA-256 of the definition, as in `tool list`: 64 hex digits
+    #[arg(value_parser = digest)]
+    definition: [u8; 32],
+    /// MCP server of the tool [default: none]
+    #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
+    server: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+fn digest(text: &str) -> Result<[u8; 32], String> {
+    let mut digest = [0; 32];
+    hex::decode_to_slice(text, &mut digest).map_err(|_| "expected a SHA-256 digest: 64 hex digits".to_owned())?;
+    Ok(digest)
+}
+
+pub(super) async fn run(command: ToolCommand, connection: &Connection) -> Result<CommandOutput> {
+    match command {
+        ToolCommand::List { tenant, drifted } => list(&tenant, drifted, connection).await,
+        ToolCommand::Pin(it) => submit(Action::PinTool(pin(&it, false)), &it.signing, connection).await,
+        ToolCommand::Accept(it) => submit(Action::PinTool(pin(&it, true)), &it.signing, connection).await,
+    }
+}
+
+fn pin(arguments: &PinArguments, beside_others: bool) -> v1::PinTool {
+    v1::PinTool {
+        tenant_id: arguments.tenant.clone(),
+        server_id: arguments.server.clone(),
+        tool_name: arguments.tool.clone(),
+        definition_sha256: arguments.definition.to_vec(),
+        beside_others,
+        reason: arguments.reason.clone(),
+    }
+}
+
+async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<CommandOutput> {
+    let ask = |link: Link, after| {
+        let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
+        async move { link.control_api().list_tools(request).await }
+    };
+    let mut found = connection.all_pages(ask, |page| (page.tools, page.next_after)).await?;
+    found.retain(|it| it.drift || !drifted);
+    // They come in the order of their hashes.
+    found.sort_by(|one, other| (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name)));
+    let json = found.iter().map(|it| form::to_json("ToolSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let headings = ["SERVER", "TOOL", "STATE", "NEWEST DEFINITION", "SINCE", "GOOD"];
+    Ok(CommandOutput::new("proofline.tools/v1", json!({ "tools": json }), table(headings, found.into_iter().map(row))))
+}
+
+fn row(tool: v1::ToolSummary) -> [String; 6] {
+    let state = match (tool.drift, tool.pinned_sha256.is_empty()) {
+        (true, _) => "drift",
+        (false, true) => "as first seen",
+        (false, false) => "pinned",
+    };
+    let good = if tool.pinned_sha256.is_empty() { vec![tool.first_sha256] } else { tool.pinned_sha256 };
+    let good: Vec<String> = good.iter().map(hex::encode).collect();
+    let since = if tool.newest_unix_ns == 0 { String::new() } else { describe::time(tool.newest_unix_ns) };
+    [tool.server_id, tool.tool_name, state.to_owned(), hex::encode(&tool.newest_sha256), since, good.join(" ")]
+}

@@ -1,0 +1,67 @@
+//! `proofline cluster`: the nodes, their logs, and their upkeep.
+
+pub(super) mod backup;
+pub(super) mod genesis;
+pub(super) mod logs;
+pub(super) mod membership;
+pub(super) mod node;
+pub(super) mod outlet;
+pub(super) mod status;
+pub(super) mod trust_policy;
+pub(super) mod upgrade;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use crate::{arguments::GlobalOptions, connection::Connection, output::CommandOutput};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the nodes; exit code 7 if one does not respond
+    #[command(after_help = "Example:\n  proofline status --output json")]
+    Status,
+    /// Add and remove nodes, and register and retire their keys
+    #[command(subcommand)]
+    Node(NodeCommand),
+    /// Write the trust policy for the current and all former nodes and logs, derived from the verified entries
+    TrustPolicy(trust_policy::TrustPolicyArguments),
+    /// Write a verified backup into a directory; a later run adds what is new
+    Backup(backup::BackupArguments),
+    /// Enable the log features of a new release, once every node runs it; takes two registrars
+    Upgrade(upgrade::UpgradeArguments),
+    /// List the logs, end one so that a successor continues, and confirm a recovery
+    #[command(subcommand)]
+    Logs(logs::LogsCommand),
+    /// Notify identity providers, gateways and pagers of containments, and show the deliveries
+    #[command(subcommand)]
+    Outlet(outlet::OutletCommand),
+    /// Make and show the genesis file, the first entry of a new ledger
+    #[command(subcommand)]
+    Genesis(genesis::GenesisCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeCommand {
+    #[command(flatten)]
+    Membership(membership::MembershipCommand),
+    #[command(flatten)]
+    Key(node::NodeKeyCommand),
+}
+
+pub(super) async fn run(
+    command: ClusterCommand,
+    global: &GlobalOptions,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    match command {
+        ClusterCommand::Status => status::run(&connect()?).await,
+        ClusterCommand::Node(NodeCommand::Membership(it)) => membership::run(it, &connect()?).await,
+        ClusterCommand::Node(NodeCommand::Key(it)) => node::run(it, &connect()?).await,
+        ClusterCommand::TrustPolicy(it) => trust_policy::run(&it, &connect()?).await,
+        ClusterCommand::Backup(it) => backup::run(&it, global, connect).await,
+        ClusterCommand::Upgrade(it) => upgrade::run(it, &connect()?).await,
+        ClusterCommand::Logs(it) => logs::run(it, connect).await,
+        ClusterCommand::Outlet(it) => outlet::run(it, connect).await,
+        ClusterCommand::Genesis(it) => genesis::run(it),
+    }
+}

@@ -1,0 +1,170 @@
+//! `proofline backup`: everything that a new cluster needs to continue.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use indicatif::{HumanBytes, ProgressBar};
+use proofline_client::{Backup, BackupReport, Link};
+use proofline_proto::v1;
+use serde_json::json;
+
+use crate::{
+    arguments::GlobalOptions,
+    command::evidence::verify,
+    connection::{CheckedCheckpoint, Connection},
+    exit::Exit,
+    identity,
+    output::{CommandOutput, facts},
+    progress,
+};
+
+/// Limit of files that the text names. JSON has all.
+const NAMED_MAX: usize = 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  proofline backup /srv/backup --purpose nightly\n  proofline backup /srv/backup --check\n\n\
+                        docs/BACKUP.md says how to restore it.")]
+pub(crate) struct BackupArguments {
+    /// Directory of the backup, created if missing
+    directory: PathBuf,
+    /// Why the backup is made; recorded in the log
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    purpose: String,
+    /// MiB of old files to read again, beginning with those checked longest ago; or `all`
+    #[arg(long, value_name = "MIB", default_value_t = Backup::REREAD_BYTES >> 20, value_parser = mib_or_all)]
+    reread: u64,
+    /// Verify every file of the backup offline, and change nothing
+    #[arg(long, conflicts_with_all = ["purpose", "reread"])]
+    check: bool,
+    /// Trust policy for --check [default: that of the profile, if there is one]
+    #[arg(long, value_name = "FILE", requires = "check")]
+    policy: Option<PathBuf>,
+}
+
+fn mib_or_all(text: &str) -> Result<u64, String> {
+    if text == "all" { Ok(u64::MAX) } else { text.parse().map_err(|_| "give a whole number of MiB, or `all`".to_owned()) }
+}
+
+pub(super) async fn run(
+    arguments: &BackupArguments,
+    global: &GlobalOptions,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    if arguments.check { check(arguments, global) } else { update(arguments, &connect()?).await }
+}
+
+async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
+    let backup = Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
+    let request = &v1::BeginBackupRequest { purpose: arguments.purpose.clone() };
+    let begun = connection.client.call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await }).await?;
+    connection.client.all_published().await?;
+    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+    let (policy, bar) = (connection.policy()?, progress::bar(0, "entries"));
+    let report = backup.update(&connection.client, &policy, (&checkpoint, &note), &begun.peer_roots, advancing(&bar)).await;
+    bar.finish_and_clear();
+    let BackupReport {
+        entries,
+        fetched_entries,
+        fetched_signature_bytes,
+        files,
+        bytes,
+        written_bytes,
+        reread_bytes,
+        repaired,
+        set_aside,
+        ..
+    } = report?;
+    for folder in set_aside {
+        anstream::eprintln!("the backup has entries that the ledger lost: they are kept in {}", folder.display());
+    }
+
+    let directory = arguments.directory.display().to_string();
+    let (reread, old) = (HumanBytes(reread_bytes), HumanBytes(bytes - written_bytes));
+    let rows = [
+        ("backup", format!("{directory}, verified")),
+        ("origin", checkpoint.origin.to_string()),
+        ("entries", entries.to_string()),
+        ("fetched", format!("{fetched_entries} entries, and {fetched_signature_bytes} bytes of signatures and facts")),
+        ("checked", format!("{files} files exist with the right size; reread {reread} of {old}; wrote {}", HumanBytes(written_bytes))),
+        ("repaired", named(&repaired)),
+        ("not in it", "payloads, private keys, certificates, the trust policy".to_owned()),
+    ];
+    let json = json!({
+        "directory": directory,
+        "origin": checkpoint.origin.as_str(),
+        "size": checkpoint.size.to_string(),
+        "root": checkpoint.root.to_string(),
+        "entries": entries.to_string(),
+        "fetched": fetched_entries.to_string(),
+        "fetched_signature_bytes": fetched_signature_bytes.to_string(),
+        "files": files.to_string(),
+        "bytes": bytes.to_string(),
+        "written_bytes": written_bytes.to_string(),
+        "reread_bytes": reread_bytes.to_string(),
+        "repaired": repaired,
+    });
+    Ok(CommandOutput::new("proofline.backup/v1", json, facts(rows)))
+}
+
+/// Works offline.
+fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+    let directory = arguments.directory.display().to_string();
+    ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline backup` wrote");
+    let global = GlobalOptions { profile: global.profile.clone().or_else(identity::profile), ..global.clone() };
+    let has_policy = arguments.policy.is_some() || global.profile.is_some();
+    let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), &global)).transpose()?;
+    let bar = progress::bar(0, "entries");
+    let found = Backup::at(&arguments.directory).check(policy.as_ref(), advancing(&bar));
+    bar.finish_and_clear();
+    let found = found?;
+
+    let repair = format!("repair it with `proofline backup {directory} --reread all`");
+    let (verdict, exit) = if !found.damaged.is_empty() {
+        (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
+    } else if !found.missing.is_empty() {
+        (format!("INCOMPLETE: {repair}"), Exit::Undecided)
+    } else if let Some((log, error)) = found.untrusted {
+        return Err(error)
+            .with_context(|| format!("every file is intact, but the trust policy does not accept the checkpoint of log {log}"));
+    } else if has_policy {
+        ("VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(), Exit::Done)
+    } else {
+        ("INTACT: every file matches the backup's own checkpoints; give --policy to check whose they are".to_owned(), Exit::Done)
+    };
+    let (logs, entries) = (found.checkpoints.len(), found.checkpoints.iter().map(|it| it.size.within_log().0).sum::<u64>());
+    let rows = [
+        ("backup", directory.clone()),
+        ("verdict", verdict.clone()),
+        ("intact logs", format!("{logs}, with {entries} entries in {} files", found.files)),
+        ("damaged", named(&found.damaged)),
+        ("missing", named(&found.missing)),
+    ];
+    let json = json!({
+        "exit_code": exit.number(),
+        "verdict": verdict,
+        "directory": directory,
+        "compared_with_policy": has_policy,
+        "logs": logs.to_string(),
+        "entries": entries.to_string(),
+        "files": found.files.to_string(),
+        "damaged": found.damaged,
+        "missing": found.missing,
+    });
+    Ok(CommandOutput::new("proofline.backup-check/v1", json, facts(rows)).with_exit(exit))
+}
+
+fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {
+    move |done, total| {
+        bar.set_length(total);
+        bar.set_position(done);
+    }
+}
+
+fn named(files: &[String]) -> String {
+    match files.split_at_checked(NAMED_MAX) {
+        _ if files.is_empty() => "none".to_owned(),
+        Some((first, rest)) if !rest.is_empty() => format!("{}, and {} more", first.join(", "), rest.len()),
+        _ => files.join(", "),
+    }
+}

@@ -1,0 +1,120 @@
+//! The planned end of a log: the next key, the order, and the wait for the successor.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use proofline_client::Link;
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action},
+};
+use proofline_verifier::escape;
+use serde_json::json;
+
+use super::verifier_key;
+use crate::{
+    arguments::SigningArguments,
+    command::signing::{signatories, submit_for},
+    connection::Connection,
+    exit::{Exit, UsageError},
+    output::{CommandOutput, facts, table},
+    progress,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Polls until the successor is ready, or no node is still working. Hashing a large state is slow.
+pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> Result<v1::PrepareSuccessorResponse> {
+    let mut key = key.map(Vec::from).unwrap_or_default();
+    let progress = progress::counter("nodes and witnesses ready");
+    loop {
+        let call = |link: Link| {
+            let request = v1::PrepareSuccessorRequest { log_public_key: key.clone() };
+            async move { link.logs_api().prepare_successor(request).await }
+        };
+        let answer = connection.client.call(call).await?;
+        ensure!(key.is_empty() || key == answer.log_public_key, "the node answers for another key than the one that was given");
+        let everybody = || answer.voters.iter().chain(&answer.witnesses);
+        let Some(working) = everybody().find(|it| it.working && !answer.ready) else { return Ok(answer) };
+        progress.set_position(everybody().filter(|it| it.problem.is_empty()).count() as u64);
+        progress.set_message(escape(&format!("{}: {}", working.name, working.problem)));
+        key = answer.log_public_key;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<CommandOutput> {
+    let (key, for_policies) = (hex::encode(&response.log_public_key), verifier_key(&response.successor_origin, &response.log_public_key)?);
+    let head = facts([("successor", response.successor_origin.clone()), ("log key", key.clone()), ("verifier key", for_policies.clone())]);
+    let everybody = response.voters.iter().map(|it| ("voter", it)).chain(response.witnesses.iter().map(|it| ("witness", it)));
+    let rows = everybody
+        .map(|(kind, it)| [it.name.clone(), kind.to_owned(), if it.problem.is_empty() { "ready" } else { &it.problem }.to_owned()]);
+    let next = if response.ready {
+        format!("proofline log end --log-key {key} --reason TEXT")
+    } else if response.witnesses.iter().any(|it| !it.problem.is_empty()) {
+        format!("give each witness the verifier key (a line `log KEY` in its trust policy), then: proofline log prepare --log-key {key}")
+    } else {
+        format!("get a majority of the voters ready, then: proofline log prepare --log-key {key}")
+    };
+    let each = |all: &[v1::Readiness]| all.iter().map(|it| json!({ "name": it.name, "problem": it.problem })).collect::<Vec<_>>();
+    let json = json!({
+        "origin": response.successor_origin,
+        "log_key": key,
+        "verifier_key": for_policies,
+        "ready": response.ready,
+        "voters": each(&response.voters),
+        "witnesses": each(&response.witnesses),
+    });
+    let text = format!("{head}\n{}\nnext: {next}\n", table(["NAME", "KIND", "STATE"], rows));
+    Ok(CommandOutput::new("proofline.successor/v1", json, text).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
+}
+
+pub(super) async fn end(
+    reason: String,
+    key: Option<[u8; 32]>,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let by = signatories(&signing.signers, connection)?;
+    if by.len() < 2 && signing.sign_to.is_none() {
+        return Err(UsageError("two registrars end a log: give --signer twice, or --sign-to FILE for the second one").into());
+    }
+    let known = connection.client.learn_logs().await?;
+    if let Some(log) = known.summaries().iter().find(|log| key.is_some_and(|key| log.log_public_key == key)) {
+        return Err(anyhow!("{} has begun with this key already; omit --log-key to end one more log", log.origin));
+    }
+    let prepared = prepare(key, connection).await?;
+    if !prepared.ready {
+        return Ok(readiness(&prepared)?.with_error(anyhow!("the log was not ended: its successor is not ready")));
+    }
+    let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
+    let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
+    let answer = submit_for(known.newest_origin(), Action::EndLog(order.clone()), &by, signing, connection).await?;
+    Ok(if signing.sign_to.is_some() { answer } else { await_successor(&order, answer, connection).await })
+}
+
+/// Waits for the successor that a committed order names, and adds it to the output.
+pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutput, connection: &Connection) -> CommandOutput {
+    let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
+    let progress = progress::counter("attempts");
+    progress.set_message("waiting for the successor");
+    while !connection.client.learn_logs().await.is_ok_and(|known| known.has(origin)) {
+        if Instant::now() > until {
+            let late =
+                anyhow!("the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline status`");
+            return answer.with_error(late).with_exit(Exit::Unreachable);
+        }
+        progress.inc(1);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    if let Some(members) = answer.json.as_object_mut() {
+        members.insert("successor".to_owned(), origin.as_str().into());
+    }
+    answer.text.push_str(&format!(
+        "log {} has begun: {}. Collectors follow by themselves\n\n\
+         next: write the trust policy over all logs, for witnesses and for offline verification: proofline node policy --out FILE\n",
+        logs::number(origin),
+        escape(origin)
+    ));
+    answer
+}

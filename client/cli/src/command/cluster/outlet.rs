@@ -1,0 +1,420 @@
+//! `proofline outlet`
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use clap::{Args, Subcommand, ValueEnum};
+use proofline_client::{Link, generate_key, generate_rsa_key, write_key, write_pem};
+use proofline_proto::v1::{self, command::Action, outlet::Kind};
+use serde_json::json;
+
+use crate::{
+    arguments::{SeverityName, SigningArguments},
+    command::signing::submit,
+    connection::Connection,
+    describe, form,
+    output::{CommandOutput, facts, table},
+};
+
+const PAGE_SIZE: u32 = 1_000;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OutletCommand {
+    /// Make a key file, to copy into the outlet keys directory of every node
+    #[command(after_help = "Example:\n  proofline outlet key outlets/ssf-2026.key.pem --kind rsa")]
+    Key {
+        /// New file, named <KEY_ID>.key.pem, or <KEY_ID>.secret for a shared secret
+        file: PathBuf,
+        /// RSA (2048 bits) for RS256, Ed25519 for EdDSA and webhooks, or a shared secret for a webhook whose receiver checks only HMAC
+        #[arg(long, value_enum)]
+        kind: KeyKind,
+    },
+    /// Register an outlet, or replace it; takes two registrars
+    #[command(subcommand)]
+    Register(OutletRegistration),
+    /// List outlets, with waiting messages and nodes that cannot send
+    #[command(after_help = "Example:\n  proofline outlet list --tenant acme")]
+    List {
+        /// Tenant, or '*' for all
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+    /// List the deliveries of an outlet or of a containment
+    #[command(
+        after_help = "Example:\n  proofline outlet deliveries idp --tenant acme\n  proofline outlet deliveries --containment 7 --tenant acme"
+    )]
+    Deliveries {
+        /// Id of the outlet
+        #[arg(required_unless_present = "containment", conflicts_with = "containment")]
+        outlet: Option<String>,
+        /// Number of the containment
+        #[arg(long, value_name = "ID")]
+        containment: Option<u64>,
+        /// Tenant, or '*' for all
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+    /// Resume a paused outlet, or one that was disabled because its endpoint was gone
+    #[command(after_help = "Example:\n  proofline outlet resume idp --reason 'new token' --signer alice=alice.key.pem")]
+    Resume(OutletChange),
+    /// Send a Shared Signals verification event to test delivery
+    #[command(
+        after_help = "Example:\n  proofline outlet verify idp --reason 'new receiver' --signer alice=alice.key.pem\n  proofline outlet deliveries idp --tenant acme"
+    )]
+    Verify {
+        /// Id of the outlet
+        id: String,
+        /// Text that the receiver asked to get back, at most 256 bytes. A strict receiver refuses any other [default: none]
+        #[arg(long)]
+        state: Option<String>,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: SigningArguments,
+    },
+    /// Remove an outlet and its waiting messages; takes two registrars
+    #[command(after_help = "Example:\n  proofline outlet remove idp --reason replaced --signer alice=a.pem --sign-to remove-idp.command")]
+    Remove(OutletChange),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OutletChange {
+    /// Id of the outlet
+    id: String,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum KeyKind {
+    Rsa,
+    Ed25519,
+    Secret,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OutletRegistration {
+    /// A push stream of Shared Signals: signed CAEP events
+    #[command(
+        after_help = "Example:\n  proofline outlet register stream idp --tenant acme --issuer https://ledger.example --audience https://idp.example/ssf \\
+    --endpoint https://idp.example/ssf/push --key-id ssf-2026 --bearer --signer alice=alice.key.pem --sign-to idp.command"
+    )]
+    Stream {
+        #[command(flatten)]
+        common: OutletArguments,
+        /// `iss` of every token, as `issuer` in the configuration of the nodes
+        #[arg(long, value_name = "URL")]
+        issuer: String,
+        /// `aud` of every token, as the receiver expects it
+        #[arg(long)]
+        audience: String,
+        /// Signature algorithm of the tokens; the CAEP interoperability profile needs RS256
+        #[arg(long, value_enum, default_value_t = AlgorithmName::Rs256)]
+        algorithm: AlgorithmName,
+        /// Subject of the tokens: the principal (simple), or session, user, application and tenant (complex)
+        #[arg(long, value_enum, default_value_t = SubjectName::Simple)]
+        subject: SubjectName,
+        /// Send the bearer token from the file <ID>.token on the node
+        #[arg(long)]
+        bearer: bool,
+    },
+    /// A webhook as Standard Webhooks defines it
+    #[command(
+        after_help = "Examples:\n  proofline outlet register webhook on-call --tenant acme --endpoint https://pager.example/proofline --key-id hook-2026 \\
+    --approvals --findings-from high --signer alice=alice.key.pem --sign-to on-call.command
+  proofline outlet register webhook gateway --tenant acme --endpoint https://gateway.example/proofline --key-id hook-2026 \\
+    --escalations-only --signer alice=alice.key.pem --sign-to gateway.command"
+    )]
+    Webhook {
+        #[command(flatten)]
+        common: OutletArguments,
+        /// Also send each new approval request, with the command that resolves it
+        #[arg(long, conflicts_with = "escalations_only")]
+        approvals: bool,
+        /// Also send findings of this severity or higher, once per rule and session
+        #[arg(long, value_enum, value_name = "SEVERITY", conflicts_with = "escalations_only")]
+        findings_from: Option<SeverityName>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OutletArguments {
+    /// Id of the outlet: a-z 0-9 . _ -
+    id: String,
+    /// Tenant, or '*' for all
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// https URL to which messages are posted
+    #[arg(long, value_name = "URL")]
+    endpoint: String,
+    /// Signing key: the name of its file on the nodes, without .key.pem or .secret
+    #[arg(long)]
+    key_id: String,
+    /// Outlet that receives messages which are not acknowledged in time
+    #[arg(long, value_name = "ID", requires = "escalate_after", default_value = "", hide_default_value = true)]
+    escalate_to: String,
+    /// Seconds until an unacknowledged message is escalated
+    #[arg(long, value_name = "SECONDS", requires = "escalate_to", default_value_t = 0, hide_default_value = true)]
+    escalate_after: u32,
+    /// Send only messages that another outlet escalates
+    #[arg(long)]
+    escalations_only: bool,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AlgorithmName {
+    Rs256,
+    Eddsa,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SubjectName {
+    Simple,
+    Complex,
+}
+
+impl OutletRegistration {
+    /// Returns the outlet to register, and its signers.
+    fn into_parts(self) -> (v1::Outlet, SigningArguments) {
+        match self {
+            Self::Webhook { common, approvals, findings_from } => {
+                let webhook = v1::Webhook { endpoint: common.endpoint.clone(), key_id: common.key_id.clone() };
+                let (outlet, signing) = common.into_parts(Kind::Webhook(webhook));
+                let findings_from = findings_from.map_or(v1::Severity::Unspecified, Into::into).into();
+                (v1::Outlet { approvals, findings_from, ..outlet }, signing)
+            }
+            Self::Stream { common, issuer, audience, algorithm, subject, bearer } => {
+                let algorithm = match algorithm {
+                    AlgorithmName::Rs256 => v1::SigningAlgorithm::Rs256,
+                    AlgorithmName::Eddsa => v1::SigningAlgorithm::Eddsa,
+                };
+                let subject_form = match subject {
+                    SubjectName::Simple => v1::SubjectForm::Simple,
+                    SubjectName::Complex => v1::SubjectForm::Complex,
+                };
+                let authorization = if bearer { v1::ReceiverAuthorization::BearerToken } else { v1::ReceiverAuthorization::None };
+                let stream = v1::SharedSignals {
+                    issuer,
+                    audience,
+                    endpoint: common.endpoint.clone(),
+                    algorithm: algorithm.into(),
+                    key_id: common.key_id.clone(),
+                    subject_form: subject_form.into(),
+                    authorization: authorization.into(),
+                };
+                common.into_parts(Kind::SharedSignals(stream))
+            }
+        }
+    }
+}
+
+impl OutletArguments {
+    fn into_parts(self, kind: Kind) -> (v1::Outlet, SigningArguments) {
+        let outlet = v1::Outlet {
+            outlet_id: self.id,
+            tenant_id: self.tenant,
+            kind: Some(kind),
+            escalate_to: self.escalate_to,
+            escalate_after_s: self.escalate_after,
+            escalations_only: self.escalations_only,
+            ..v1::Outlet::default()
+        };
+        (outlet, self.signing)
+    }
+}
+
+pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        OutletCommand::Key { file, kind } => key(&file, kind),
+        OutletCommand::Register(registration) => {
+            let (outlet, signing) = registration.into_parts();
+            submit(Action::RegisterOutlet(v1::RegisterOutlet { outlet: Some(outlet) }), &signing, &connect()?).await
+        }
+        OutletCommand::List { tenant } => list(&tenant, &connect()?).await,
+        OutletCommand::Deliveries { outlet, containment, tenant } => {
+            let asked = v1::ListDeliveriesRequest {
+                tenant_id: tenant,
+                containment_id: containment.unwrap_or_default(),
+                outlet_id: outlet.unwrap_or_default(),
+                after_index: 0,
+                page_size: PAGE_SIZE,
+            };
+            deliveries(asked, &connect()?).await
+        }
+        OutletCommand::Resume(it) => {
+            submit(Action::ResumeOutlet(v1::ResumeOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
+        }
+        OutletCommand::Verify { id, state, reason, signing } => {
+            let connection = connect()?;
+            let state = match state {
+                Some(state) => state,
+                None => default_state(&connection).await?,
+            };
+            submit(Action::VerifyOutlet(v1::VerifyOutlet { outlet_id: id, state, reason }), &signing, &connection).await
+        }
+        OutletCommand::Remove(it) => {
+            submit(Action::RemoveOutlet(v1::RemoveOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
+        }
+    }
+}
+
+/// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a random one.
+async fn default_state(connection: &Connection) -> Result<String> {
+    let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
+    if connection.with_short_timeout().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
+        return Ok(String::new());
+    }
+    anstream::eprintln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
+    let mut state = [0; 16];
+    getrandom::fill(&mut state)?;
+    Ok(hex::encode(state))
+}
+
+fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
+    let suffix = if kind == KeyKind::Secret { ".secret" } else { ".key.pem" };
+    let id = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(suffix));
+    let id = id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
+    let public_key = match kind {
+        KeyKind::Rsa => {
+            write_pem(file, &generate_rsa_key()?)?;
+            // Receivers fetch the public key from the nodes.
+            String::new()
+        }
+        KeyKind::Secret => {
+            let mut secret = zeroize::Zeroizing::new([0; 32]);
+            getrandom::fill(secret.as_mut_slice())?;
+            write_pem(file, &zeroize::Zeroizing::new(format!("whsec_{}\n", BASE64_STANDARD.encode(secret.as_slice()))))?;
+            anstream::eprintln!("warning: anyone with this secret can forge messages. Give it to one receiver only, or use --kind ed25519");
+            String::new()
+        }
+        KeyKind::Ed25519 => {
+            let key = generate_key()?;
+            write_key(file, &key)?;
+            format!("whpk_{}", BASE64_STANDARD.encode(key.verifying_key().as_bytes()))
+        }
+    };
+    let shown = file.display().to_string();
+    let json = json!({ "file": shown, "key_id": id, "public_key": public_key });
+    Ok(CommandOutput::new(
+        "proofline.outlet-key/v1",
+        json,
+        facts([("file", shown.clone()), ("key id", id.to_owned()), ("public key", public_key.clone())]),
+    ))
+}
+
+pub(crate) async fn outlets(tenant: &str, connection: &Connection) -> Result<Vec<v1::OutletStatus>> {
+    let ask = |link: Link, after| {
+        let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id: after, page_size: PAGE_SIZE };
+        async move { link.control_api().list_outlets(request).await }
+    };
+    Ok(connection.all_pages(ask, |page| (page.outlets, page.next_after)).await?)
+}
+
+async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let found = outlets(tenant, connection).await?;
+    let json = found.iter().map(|it| form::to_json("OutletStatus", it)).collect::<Result<Vec<_>, _>>()?;
+    let mut text = table(["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"], found.iter().map(row));
+    for it in &found {
+        let id = it.outlet.as_ref().map_or("", |outlet| &outlet.outlet_id);
+        for node in it.nodes.iter().filter(|node| !node.problem.is_empty()) {
+            text += &proofline_verifier::escape(&format!("{id}: node {}: {}", node.node_id, node.problem));
+            text.push('\n');
+        }
+        if it.dropped > 0 {
+            text += &proofline_verifier::escape(&format!("{id}: {} messages were dropped, because too many waited", it.dropped));
+            text.push('\n');
+        }
+        if it.not_addressable > 0 {
+            text += &proofline_verifier::escape(&format!("{id}: {} changes have no subject that this stream can name", it.not_addressable));
+            text.push('\n');
+        }
+    }
+    Ok(CommandOutput::new("proofline.outlets/v1", json!({ "outlets": json }), text))
+}
+
+pub(crate) fn row(status: &v1::OutletStatus) -> [String; 7] {
+    let outlet = status.outlet.clone().unwrap_or_default();
+    let (kind, endpoint) = match &outlet.kind {
+        Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
+        Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
+        None => ("-", String::new()),
+    };
+    [
+        outlet.outlet_id,
+        outlet.tenant_id,
+        kind.to_owned(),
+        endpoint,
+        status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
+        status.pending.to_string(),
+        status
+            .last
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
+    ]
+}
+
+async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connection) -> Result<CommandOutput> {
+    let (mut found, mut pending) = (Vec::new(), Vec::new());
+    loop {
+        let request = query.clone();
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.control_api().list_deliveries(request).await }
+        };
+        let page = connection.client.call(call).await?;
+        found.extend(page.deliveries);
+        pending.extend(page.pending);
+        if page.next_after == 0 {
+            break;
+        }
+        query.after_index = page.next_after;
+    }
+    let json = json!({
+        "deliveries": found.iter().map(|it| form::to_json("RecordedDelivery", it)).collect::<Result<Vec<_>, _>>()?,
+        "pending": pending.iter().map(|it| form::to_json("PendingDelivery", it)).collect::<Result<Vec<_>, _>>()?,
+    });
+    let headings = ["ENTRY", "OUTLET", "ABOUT", "RESULT", "STATUS", "ERROR", "ATTEMPTS", "AFTER"];
+    let mut text = table(headings, found.iter().map(delivery_row));
+    if !pending.is_empty() {
+        text += "waiting\n";
+        text += &table(["ENTRY", "ABOUT", "SINCE", "JTI"], pending.iter().map(pending_row));
+    }
+    Ok(CommandOutput::new("proofline.deliveries/v1", json, text))
+}
+
+fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {
+    let it = recorded.delivery.clone().unwrap_or_default();
+    [
+        recorded.index.to_string(),
+        it.outlet_id.clone(),
+        about(it.containment_id, recorded.of_event, it.entry_index),
+        describe::delivery_result(it.result()),
+        if it.http_status == 0 { "-".to_owned() } else { it.http_status.to_string() },
+        it.error.clone(),
+        it.attempts.to_string(),
+        describe::delay(recorded.committed_unix_ns.saturating_sub(recorded.change_unix_ns)),
+    ]
+}
+
+fn pending_row(pending: &v1::PendingDelivery) -> [String; 4] {
+    let kind = pending.signal.as_ref().map(v1::Signal::kind).unwrap_or_default();
+    let is_of_event = matches!(kind, v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding);
+    let about = about(pending.containment_id, is_of_event, pending.entry_index);
+    [pending.entry_index.to_string(), about, describe::time(pending.change_unix_ns), pending.jti.clone()]
+}
+
+/// Names a containment, or what else a message is about.
+fn about(containment: u64, is_of_event: bool, entry: u64) -> String {
+    match containment {
+        0 if is_of_event => format!("event {entry}"),
+        0 => "the stream".to_owned(),
+        containment => containment.to_string(),
+    }
+}

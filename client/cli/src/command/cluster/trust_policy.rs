@@ -1,0 +1,110 @@
+//! `proofline node policy`
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use proofline_client::{HeldError, PolicyOverTime};
+use proofline_verifier::{Checkpoint, Policy, TrustError, checkpoint_in};
+use serde_json::json;
+
+use super::genesis::write_new;
+use crate::{
+    command::{
+        evidence::checkpoint::{add_ended, ended_rows},
+        log::show::entries_in_words,
+    },
+    connection::Connection,
+    output::{CommandOutput, facts},
+    progress,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
+pub(crate) struct TrustPolicyArguments {
+    /// New trust policy file: it requires the log key and a majority of the nodes
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    /// Older checkpoints or evidence files that the new trust policy must verify, too
+    #[arg(long = "for", value_name = "FILE", num_args = 1..)]
+    older: Vec<PathBuf>,
+}
+
+/// Derives the trust policy from the log. The current policy must verify at least a prefix of it.
+pub(super) async fn run(TrustPolicyArguments { out, older }: &TrustPolicyArguments, connection: &Connection) -> Result<CommandOutput> {
+    let present = connection.policy()?;
+    let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
+    let held = connection.held_checkpoints()?;
+    let newest = newest_note(connection).await?;
+    // These belong to a log that may not be served. The new policy names the same end, so they can be compared later.
+    let waiting = connection.unproven()?;
+    earlier.extend(held.into_iter().filter(|note| !Checkpoint::parse_note(note).is_ok_and(|held| waiting.contains(&held))));
+    let checkpoint = Checkpoint::parse_note(&newest)?;
+    let bar = if connection.client.newest_log() == 0 { progress::bar(checkpoint.size.0, "entries") } else { progress::counter("entries") };
+    let found = connection.client.policy_over_time(&present, &newest, &earlier, |entries| bar.inc(entries)).await;
+    bar.finish_and_clear();
+    let PolicyOverTime { policy: found, vouched, .. } = found?;
+    write_new(out, found.encode().as_bytes())?;
+    let (nodes, mut left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
+    left_out.extend(present.uncounted().map(str::to_owned));
+    let ended: Vec<_> = found.ended_logs(checkpoint.origin.as_str()).cloned().collect();
+    let changed = if ended.is_empty() { "nodes" } else { "nodes and logs" };
+    let by_registrars =
+        format!("{} by the current trust policy, later changes of {changed} by the registrars' signatures", entries_in_words(vouched));
+    let rows = [
+        ("file", out.display().to_string()),
+        ("from the log", format!("{}, root {}", entries_in_words(checkpoint.size), checkpoint.root)),
+        ("vouched for", if vouched == checkpoint.size { "by the current trust policy".to_owned() } else { by_registrars }),
+        ("nodes", nodes.join(" ")),
+        ("needed", format!("{} of {}", nodes.len() / 2 + 1, nodes.len())),
+        ("former sets", found.former().len().to_string()),
+        ("not in it", left_out.join(" ")),
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let note = "retired nodes count only for their own time. If an external witness is among those left out, add its lines by hand\n";
+    let mut json = json!({
+        "file": out.display().to_string(),
+        "size": checkpoint.size.to_string(),
+        "root": checkpoint.root.to_string(),
+        "nodes": nodes,
+        "left_out": left_out,
+        "vouched": vouched.to_string(),
+        "former_sets": found.former().len().to_string(),
+    });
+    add_ended(&mut json, &ended);
+    let text = if left_out.is_empty() { text } else { text + note };
+    Ok(CommandOutput::new("proofline.policy/v1", json, text))
+}
+
+fn read_note(path: &Path) -> Result<Vec<u8>> {
+    checkpoint_in(&fs::read(path)?).context("neither a checkpoint nor an evidence file that contains one")
+}
+
+/// Fetches the newest checkpoint, even if the current policy does not know its signers. The log must then explain the change, and is
+/// compared with the held checkpoints.
+async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
+    connection.catch_up().await;
+    let error = match connection.checked_checkpoint().await {
+        Ok(checked) => return Ok(checked.note),
+        Err(error) => error,
+    };
+    match error.downcast_ref() {
+        Some(
+            HeldError::Untrusted(TrustError::QuorumNotKnown { .. } | TrustError::QuorumNotMet { .. } | TrustError::UnknownSuccessor { .. })
+            | HeldError::Undecided { .. }
+            | HeldError::Lost { .. },
+        ) => Ok(connection.client.checkpoint().await?),
+        _ => Err(error),
+    }
+}
+
+fn names(policy: &Policy, wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {
+    policy.witnesses().filter(|(_, witness)| wanted(witness.key.public_key())).map(|(name, _)| name.to_owned()).collect()
+}
+
+fn holds(policy: &Policy, key: &[u8]) -> bool {
+    policy.witnesses().any(|(_, witness)| witness.key.public_key() == key)
+}

@@ -1,0 +1,38 @@
+//! `proofline upgrade`
+
+use anyhow::Result;
+use clap::Args;
+use proofline_ledger::limits::APPLY_VERSION_FINAL;
+use proofline_proto::v1::{self, command::Action};
+
+use crate::{arguments::SigningArguments, command::signing::submit, connection::Connection, exit::UsageError, output::CommandOutput};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+This cannot be undone: older releases cannot open the log afterwards. `proofline status` shows the version in force.
+
+Example:
+  proofline upgrade --reason 'release 0.2' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
+pub(crate) struct UpgradeArguments {
+    /// Apply version to switch to [default: the newest final one]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<u32>,
+    /// Reason, recorded in the log
+    #[arg(long, default_value = "")]
+    reason: String,
+    /// Allow a version that may still change: only for a log that you will delete
+    #[arg(long)]
+    draft: bool,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+pub(super) async fn run(arguments: UpgradeArguments, connection: &Connection) -> Result<CommandOutput> {
+    let to = arguments.to.unwrap_or(APPLY_VERSION_FINAL);
+    if to > APPLY_VERSION_FINAL && !arguments.draft {
+        return Err(
+            UsageError("this apply version may still change, and later releases may not open a log that uses it. For a log that you will delete, give --draft").into()
+        );
+    }
+    submit(Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: arguments.reason }), &arguments.signing, connection).await
+}

@@ -1,0 +1,431 @@
+//! `proofline contain`
+
+pub(crate) mod effect;
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+use proofline_client::{CallError, Client, CommandError, Link, Reason, SessionName};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::escape;
+use serde_json::json;
+use tonic::Code;
+
+use super::{agent, incident::incidents, signing::submit};
+use crate::{
+    arguments::{OutputFormat, SigningArguments},
+    connection::Connection,
+    describe,
+    exit::Exit,
+    form,
+    output::{CommandOutput, JsonLayout, print_json, print_text, table},
+};
+
+const PAGE_SIZE: u32 = 100;
+/// Delay before a broken stream is reopened.
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+
+/// The target of a containment, and its action.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StopCommand {
+    /// Stop a session and every session below it, until you have looked into it
+    #[command(
+        after_help = "Example:\n  proofline contain suspend run-42 --tenant acme --reason 'reads the payroll' --signer rita=rita.key.pem"
+    )]
+    Suspend(SessionArguments),
+    /// Stop a session and every session below it, for good
+    #[command(after_help = "Example:\n  proofline contain revoke run-42 --tenant acme --reason 'incident 4711' --signer rita=rita.key.pem")]
+    Revoke(SessionArguments),
+    /// Stop every agent that uses a credential
+    #[command(after_help = "Example:\n  proofline contain credential tok-7 --tenant acme --reason leaked --signer rita=rita.key.pem")]
+    Credential(TargetArguments),
+    /// Stop an agent in all its sessions
+    #[command(
+        after_help = "Example:\n  proofline contain agent billing-01 --tenant acme --reason 'prompt injected' --signer rita=rita.key.pem"
+    )]
+    Agent(TargetArguments),
+    /// Stop one running instance of an agent: AGENT_ID/INSTANCE_ID
+    #[command(
+        after_help = "Example:\n  proofline contain instance billing-01/pod-7f9c --tenant acme --reason 'host compromised' --signer rita=rita.key.pem"
+    )]
+    Instance(TargetArguments),
+    /// Stop every action on an MCP server
+    #[command(
+        after_help = "Example:\n  proofline contain server mcp-files --tenant acme --reason 'tools changed' --signer rita=rita.key.pem"
+    )]
+    Server(TargetArguments),
+    /// Kill switch: stop every agent of a tenant, or of all tenants
+    #[command(after_help = "Example:\n  proofline contain halt --tenant '*' --reason 'incident 4711' --signer rita=rita.key.pem")]
+    Halt {
+        #[command(flatten)]
+        why: ContainmentArguments,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SessionArguments {
+    /// Also stop the credentials and agent instances that the session shows, in every session that uses them
+    #[arg(long)]
+    with_identities: bool,
+    #[command(flatten)]
+    target: TargetArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TargetArguments {
+    /// Id, as in events
+    id: String,
+    #[command(flatten)]
+    why: ContainmentArguments,
+}
+
+/// Tenant, reason and signers of a containment.
+#[derive(Debug, Args)]
+pub(crate) struct ContainmentArguments {
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    /// Incident to link this to
+    #[arg(long, value_name = "ID", default_value = "")]
+    incident: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContainCommand {
+    #[command(flatten)]
+    Stop(StopCommand),
+    /// List the containments in force
+    #[command(after_help = "Example:\n  proofline containment list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list released containments
+        #[arg(long)]
+        released: bool,
+    },
+    /// Follow every change of the containments as it is committed
+    #[command(after_help = "Example:\n  proofline containment watch --tenant acme --from 0 --output json")]
+    Watch {
+        /// Tenant, or '*' for all
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// First entry index
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+    },
+    /// Show what a containment stopped, what was carried out despite it, and who was notified
+    #[command(after_help = "Example:\n  proofline containment effect 7 --tenant acme")]
+    Effect {
+        /// Number of the containment
+        id: u64,
+        /// Tenant, or '*' for all
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+    /// Release a containment; takes two responder keys
+    #[command(
+        after_help = "Example:\n  proofline containment release 7 --tenant acme --reason 'false alarm' --signer rita=rita.key.pem --signer sam=sam.key.pem"
+    )]
+    Release {
+        /// Number of the containment
+        id: u64,
+        /// Tenant that the containment must belong to, or '*' for any
+        #[arg(long, env = "PROOFLINE_TENANT", default_value = "*")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        /// Incident to link this to
+        #[arg(long, value_name = "ID", default_value = "")]
+        incident: String,
+        #[command(flatten)]
+        signing: SigningArguments,
+    },
+}
+
+impl StopCommand {
+    /// Returns the command to sign, and its signers.
+    fn into_parts(self) -> (v1::Contain, SigningArguments) {
+        use v1::{ContainmentAction as Do, TargetKind as Kind};
+        let with_identities = matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
+        let (kind, action, id, why) = match self {
+            Self::Suspend(SessionArguments { target: it, .. }) => (Kind::Session, Do::SuspendSession, it.id, it.why),
+            Self::Revoke(SessionArguments { target: it, .. }) => (Kind::Session, Do::RevokeSession, it.id, it.why),
+            Self::Credential(it) => (Kind::Credential, Do::RevokeCredential, it.id, it.why),
+            Self::Agent(it) => (Kind::Agent, Do::QuarantineAgent, it.id, it.why),
+            Self::Instance(it) => (Kind::AgentInstance, Do::QuarantineAgent, it.id, it.why),
+            Self::Server(it) => (Kind::Server, Do::BlockServer, it.id, it.why),
+            Self::Halt { why } => (Kind::Tenant, Do::HaltAgents, String::new(), why),
+        };
+        let target = Some(v1::Target { kind: kind.into(), tenant_id: why.tenant, id });
+        (v1::Contain { target, action: action.into(), reason: why.reason, incident_id: why.incident, with_identities }, why.signing)
+    }
+}
+
+async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
+    let (contain, signing) = command.into_parts();
+    let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
+    let answer = match submit(Action::Contain(contain.clone()), &signing, connection).await {
+        // Apply version 1 always contains a session with its identities.
+        Err(error) if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) => {
+            submit(Action::Contain(v1::Contain { with_identities: false, ..contain }), &signing, connection).await?
+        }
+        answer => answer?,
+    };
+    if answer.exit != Exit::Done {
+        return Ok(answer);
+    }
+    // The containment is in force: optional lookups must not delay reporting it.
+    let connection = &connection.with_short_timeout();
+    // Show the number, which a release needs, and the targets.
+    let committed = answer.json.get("index").and_then(|index| index.as_str()?.parse::<u64>().ok());
+    let began = match committed {
+        Some(index) => {
+            let listed = containments(&tenant, false, connection).await;
+            listed.unwrap_or_default().into_iter().find(|it| it.cause_index == index)
+        }
+        None => None,
+    };
+    let Some(began) = began else { return Ok(answer) };
+    let json = form::to_json("ContainmentSummary", &began)?;
+    let mut text = format!("{}containment {} in force since entry {}, covers\n", answer.text, began.containment_id, began.cause_index);
+    for target in &began.targets {
+        text.push_str(&target_line(target));
+    }
+    if let Some(first) = began.targets.first() {
+        if first.kind() == v1::TargetKind::Session {
+            text.push_str("and every session below it\n");
+            text.push_str(&in_use(&began.in_use));
+        }
+        let (target, incident) =
+            tokio::join!(unknown_target_warning(first, connection), unknown_incident_warning(&began.incident_id, &tenant, connection));
+        text.extend(target);
+        text.extend(incident);
+    }
+    let (proven, size) = (answer.json.get("proven"), answer.json.get("checkpoint_size"));
+    Ok(CommandOutput::new("proofline.containment/v1", json!({ "containment": json, "proven": proven, "checkpoint_size": size }), text))
+}
+
+/// Warns if the log does not know the target; `None` if that cannot be checked.
+async fn unknown_target_warning(target: &v1::Target, connection: &Connection) -> Option<&'static str> {
+    let v1::Target { tenant_id, id, .. } = target;
+    match target.kind() {
+        v1::TargetKind::Session => {
+            let name = SessionName { tenant_id: tenant_id.clone(), session_id: id.clone() };
+            let error = connection.client.session_summary(&name).await.err()?;
+            let is_unknown = error.refusal().is_some_and(|refusal| refusal.code == Code::NotFound);
+            is_unknown.then_some("no session with this id is in the log yet. Check that it is spelled right\n")
+        }
+        v1::TargetKind::Agent | v1::TargetKind::AgentInstance => {
+            let agents = agent::agents(tenant_id, v1::AgentState::Unspecified, connection).await.ok()?;
+            // An agent id may itself contain a slash; the instance id follows another.
+            let is_it = |name: &str| id.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+            (!agents.iter().any(|it| is_it(&it.agent_id)))
+                .then_some("no agent with this id is registered, or in the log yet. Check that it is spelled right\n")
+        }
+        v1::TargetKind::Tenant if tenant_id != "*" => {
+            let is_unknown = connection.client.sessions(tenant_id, 1).await.ok()?.0.is_empty();
+            is_unknown.then_some("this tenant has no sessions in the log yet. Check that it is spelled right\n")
+        }
+        v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Server | v1::TargetKind::Unspecified => None,
+    }
+}
+
+/// Warns if the containment names an incident that is not open yet. It is linked once that is opened.
+async fn unknown_incident_warning(id: &str, tenant: &str, connection: &Connection) -> Option<String> {
+    if id.is_empty() || tenant == "*" {
+        return None;
+    }
+    let known = incidents(tenant, true, connection).await.ok()?;
+    let is_unknown = !known.iter().any(|it| it.incident_id == id && !it.steps.is_empty());
+    let id = escape(id);
+    is_unknown.then(|| {
+        format!("incident {id} does not exist yet; it is linked to this containment when opened. Check that it is spelled right\n")
+    })
+}
+
+pub(super) async fn run(command: ContainCommand, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
+    match command {
+        ContainCommand::Stop(it) => stop(it, connection).await,
+        ContainCommand::List { tenant, released } => list(&tenant, released, connection).await,
+        ContainCommand::Watch { tenant, from } => watch(&tenant, from, connection, format).await,
+        ContainCommand::Effect { id, tenant } => effect::run(id, &tenant, connection).await,
+        ContainCommand::Release { id, tenant, reason, incident, signing } => {
+            let release = v1::Release { containment_id: id, reason, incident_id: incident };
+            self::release(release, &tenant, &signing, connection).await
+        }
+    }
+}
+
+/// Releases a containment of the tenant, and prints its targets because numbers are easily confused. Other containments may cover the same
+/// targets.
+async fn release(release: v1::Release, tenant: &str, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+    let id = release.containment_id;
+    check_owner(id, tenant, &connection.with_short_timeout()).await?;
+    let answer = submit(Action::Release(release), signing, connection).await?;
+    if answer.exit != Exit::Done || signing.sign_to.is_some() {
+        return Ok(answer);
+    }
+    let connection = connection.with_short_timeout();
+    let Ok(Some(lifted)) = containment(id, tenant, &connection.client).await else { return Ok(answer) };
+    let (action, reason) = (describe::containment_action(lifted.action()), escape(&lifted.reason));
+    let mut text = format!("{}containment {id} released ({action}, {reason}); it no longer covers\n", answer.text);
+    lifted.targets.iter().for_each(|target| text.push_str(&target_line(target)));
+    let mut json = answer.json;
+    if let Some(object) = json.as_object_mut() {
+        object.insert("containment".to_owned(), form::to_json("ContainmentSummary", &lifted)?);
+    }
+    Ok(CommandOutput::new(answer.schema, json, text))
+}
+
+/// Lists the identities that the session used and that remain usable elsewhere.
+fn in_use(identities: &[v1::IdentityInUse]) -> String {
+    if identities.is_empty() {
+        return String::new();
+    }
+    let mut text = "seen with it, and NOT contained\n".to_owned();
+    for identity in identities {
+        let target = identity.target.as_ref().map_or_else(String::new, describe::target);
+        let others = match identity.other_sessions {
+            0 => "in no other session".to_owned(),
+            1 => "in 1 other session".to_owned(),
+            number => format!("in {number} other sessions"),
+        };
+        text.push_str(&format!("  {}, {others}\n", escape(&target)));
+    }
+    text.push_str("--with-identities stops them, too, in every session\n");
+    text
+}
+
+fn refused_as(error: &anyhow::Error) -> Option<Reason> {
+    match error.downcast_ref()? {
+        CommandError::Call(error) => error.refusal().map(|refusal| refusal.reason),
+        _ => None,
+    }
+}
+
+fn target_line(target: &v1::Target) -> String {
+    format!("  {}\n", escape(&describe::target(target)))
+}
+
+/// Refuses a containment that is not the tenant's. One that stops all tenants is in the list of each, and belongs to none.
+async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<()> {
+    if tenant == "*" {
+        return Ok(());
+    }
+    match find_on_any_node(id, tenant, connection).await {
+        Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
+        Ok(Some(_)) => bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'"),
+        Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
+        // The signer may lack the role to read the list, and signing also works offline.
+        Err(error) => {
+            anstream::eprintln!("{}", escape(&format!("could not check whether containment {id} belongs to tenant {tenant}: {error}")));
+            Ok(())
+        }
+    }
+}
+
+/// Looks a containment up on each node in turn: the first may lag.
+async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) -> Result<Option<v1::ContainmentSummary>, CallError> {
+    let first = containment(id, tenant, &connection.client).await?;
+    if first.is_some() {
+        return Ok(first);
+    }
+    for node in (0..connection.client.links().len()).filter_map(|place| connection.client.pinned(place)) {
+        if let Ok(Some(found)) = containment(id, tenant, &node).await {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Looks a containment up in the list of a tenant.
+async fn containment(id: u64, tenant: &str, client: &Client) -> Result<Option<v1::ContainmentSummary>, CallError> {
+    let call = |link: Link| {
+        let after_id = id.saturating_sub(1);
+        let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: true, after_id, page_size: 1 };
+        async move { link.control_api().list_containments(request).await }
+    };
+    let page = client.call(call).await?;
+    Ok(page.containments.into_iter().find(|it| it.containment_id == id))
+}
+
+pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
+    let found = containments(tenant, released, connection).await?;
+    let json = found.iter().map(|it| form::to_json("ContainmentSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let headings = ["ID", "ACTION", "TARGET", "TARGETS", "CAUSE", "REASON", "STATE"];
+    Ok(CommandOutput::new("proofline.containments/v1", json!({ "containments": json }), table(headings, found.iter().map(row))))
+}
+
+pub(super) async fn containments(tenant: &str, released: bool, connection: &Connection) -> Result<Vec<v1::ContainmentSummary>> {
+    let mut found = Vec::new();
+    let mut after_id = 0;
+    loop {
+        let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.control_api().list_containments(request).await }
+        };
+        let page = connection.client.call(call).await?;
+        found.extend(page.containments);
+        if page.next_after == 0 {
+            return Ok(found);
+        }
+        after_id = page.next_after;
+    }
+}
+
+fn row(summary: &v1::ContainmentSummary) -> [String; 7] {
+    let state = match summary.released_by_index {
+        0 => "in force".to_owned(),
+        index => format!("released by entry {index}"),
+    };
+    [
+        summary.containment_id.to_string(),
+        describe::containment_action(summary.action()),
+        summary.targets.first().map_or_else(String::new, describe::target),
+        if summary.incomplete { format!("{}, not all", summary.targets.len()) } else { summary.targets.len().to_string() },
+        summary.cause_index.to_string(),
+        summary.reason.clone(),
+        state,
+    ]
+}
+
+/// Streams changes, reconnecting when a node fails. No change is printed twice.
+async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
+    let mut next = from;
+    loop {
+        let call = |link: Link| {
+            let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: next };
+            async move { link.control_api().watch_containment(request).await }
+        };
+        let mut changes = connection.client.call(call).await?;
+        // A broken stream resumes where it ended, on any node that responds.
+        loop {
+            let answer = match changes.message().await {
+                Ok(Some(answer)) => answer,
+                Ok(None) => break,
+                Err(status) => {
+                    eprintln!("the node stopped answering ({}); continuing from entry {next}", status.message());
+                    tokio::time::sleep(RECONNECT_DELAY).await;
+                    break;
+                }
+            };
+            next = answer.next_index;
+            let Some(change) = &answer.containment else { continue };
+            match format {
+                OutputFormat::Table => print_text(&format!("entry {}  {}", answer.index, describe::containment(change)))?,
+                OutputFormat::Json => {
+                    print_json("proofline.containment-change/v1", &form::to_json("WatchContainmentResponse", &answer)?, JsonLayout::Line)?;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! `proofline event`: the commands of a collector.
+
+pub(super) mod append;
+pub(super) mod import;
+pub(super) mod outcome;
+pub(super) mod propose;
+mod summary;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use crate::{connection::Connection, output::CommandOutput};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EventCommand {
+    /// Append events from a file of JSON
+    Append(append::AppendArguments),
+    /// Import traces and logs of other systems
+    #[command(subcommand)]
+    Import(import::arguments::ImportCommand),
+    /// Request authorization for an action, and run it if it is allowed
+    Propose(propose::ProposeArguments),
+    /// Report the outcome of an action that `propose` allowed but did not run
+    Outcome(outcome::OutcomeArguments),
+}
+
+pub(super) async fn run(command: EventCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        EventCommand::Append(it) => append::run(it, &connect()?).await,
+        EventCommand::Import(it) => import::run(it, connect).await,
+        EventCommand::Propose(it) => propose::run(it, &connect()?).await,
+        EventCommand::Outcome(it) => outcome::run(it, &connect()?).await,
+    }
+}

@@ -1,0 +1,295 @@
+//! `proofline append`
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader},
+    path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::{Args, ValueEnum as _};
+use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
+use proofline_ledger::misformed;
+use proofline_proto::v1;
+use prost::Message as _;
+use serde_json::{Value, json};
+
+use crate::{
+    arguments::{LaneArguments, VantageName},
+    command::event::summary::AppendSummary,
+    connection::Connection,
+    exit::Exit,
+    form,
+    json_values::JsonValues,
+    lane::warn_of_loss,
+    output::{CommandOutput, table},
+};
+
+/// Events per batch.
+const BATCH_EVENTS: usize = 256;
+
+const APPEND_HELP: &str = "\
+Each event is a JSON object, on one line or several, with the fields of `Event` in proto/proofline/v1/event.proto. Bytes are hex, enums \
+are lower case without their prefix, 64-bit numbers may be strings, and times are RFC 3339 or nanoseconds. The command fills in a \
+missing event_id (new), observed_unix_ns (now), tenant_id and vantage (from the options). An event whose event_id is already in the log \
+is not appended again.
+
+Example:
+  proofline append - --collector gateway --key gateway.key.pem --tenant acme <<'END'
+  {\"session\": {\"session_id\": \"run-42\"}, \"attribution\": {\"initiator\": {\"kind\": \"human\", \"issuer\": \"https://idp.acme.example\", \
+\"subject\": \"00u1\"}, \"agent\": {\"agent_id\": \"billing-01\"}}, \"action_intent\": {\"verb\": \"tool_call\", \"tool\": {\"name\": \"refund\"}}}
+  END";
+
+#[derive(Debug, Args)]
+#[command(after_help = APPEND_HELP)]
+pub(crate) struct AppendArguments {
+    /// File of JSON events, or - for standard input
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) lane: LaneArguments,
+    /// Tenant of events without a tenant_id [default: the profile's]
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    pub(crate) tenant: Option<String>,
+    /// Vantage of events without one: where they were observed [default: the profile's, else self-reported]
+    #[arg(long, value_enum)]
+    pub(crate) vantage: Option<VantageName>,
+}
+
+pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<CommandOutput> {
+    let own = arguments.lane.named(connection)?;
+    arguments.tenant = arguments.tenant.or(own.tenant);
+    arguments.vantage = arguments.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
+    let mut collector = arguments.lane.open(connection)?;
+    let scope = CollectorScope::of(&own.id, connection).await;
+    check(&arguments, &scope)?;
+    let mut appending = AppendProgress { scope, ..AppendProgress::default() };
+    let ended = appending.append_all(&arguments, &mut collector).await;
+    warn_of_loss(&collector);
+    appending.take(&collector.take_untold())?;
+    // Report the committed events even if the rest could not be read or sent.
+    let Err(error) = ended else {
+        let answer = appending.answer();
+        return Ok(match collector.close().await {
+            Ok(_) => answer,
+            Err(error) => {
+                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
+            }
+        });
+    };
+    let how_far = match error.downcast_ref() {
+        Some(AppendError::Journal(_)) => appending.progress_message_after_journal_error(),
+        Some(_) | None => appending.progress_message(&collector),
+    };
+    Ok(appending.answer().with_error(error.context(how_far)))
+}
+
+/// Validates every line before any is sent: a half-appended file is hard to resume.
+fn check(arguments: &AppendArguments, scope: &CollectorScope) -> Result<()> {
+    if is_standard_input(&arguments.file) || !arguments.file.is_file() {
+        return Ok(());
+    }
+    for (number, json) in events(&arguments.file)? {
+        let event = json.and_then(|json| read(&json, arguments, scope));
+        event.and_then(check_form).with_context(|| format!("line {number}; nothing was appended"))?;
+    }
+    Ok(())
+}
+
+fn is_standard_input(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Hex doubles bytes, and formatters indent.
+const TEXT_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
+
+fn events(path: &Path) -> Result<JsonValues<Box<dyn BufRead>>> {
+    let reader: Box<dyn BufRead> = if is_standard_input(path) {
+        Box::new(BufReader::new(io::stdin()))
+    } else {
+        Box::new(BufReader::new(File::open(path).with_context(|| path.display().to_string())?))
+    };
+    Ok(JsonValues::new(reader, TEXT_BYTES_MAX))
+}
+
+/// The ledger would record a rejection without saying what is wrong.
+fn check_form(event: SourceEvent) -> Result<()> {
+    match misformed(&v1::Event::decode(event.event)?) {
+        None => Ok(()),
+        Some(part) => bail!("the event is malformed: {part}"),
+    }
+}
+
+/// The collector's registration, if a node returned it. Checked locally because the ledger records rejections permanently.
+#[derive(Default)]
+struct CollectorScope(Option<v1::RegisterCollector>);
+
+impl CollectorScope {
+    async fn of(collector: &str, connection: &Connection) -> Self {
+        let request = v1::GetCollectorHeadRequest { collector_id: collector.to_owned(), lane: 0 };
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.ingest_api().get_collector_head(request).await }
+        };
+        // If this call fails, the append fails with the same error.
+        Self(connection.with_short_timeout().client.call(call).await.ok().and_then(|head| head.registration))
+    }
+
+    fn check(&self, event: &v1::Event) -> Result<()> {
+        let Some(registered) = &self.0 else { return Ok(()) };
+        let id = &registered.collector_id;
+        if !registered.vantages.contains(&event.vantage) {
+            let spelled =
+                |vantage: v1::Vantage| vantage.as_str_name().trim_start_matches("VANTAGE_").to_ascii_lowercase().replace('_', "-");
+            let allowed: Vec<_> = registered.vantages().map(spelled).collect();
+            bail!(
+                "collector {id} may not report as {}: it is registered for {}; choose one with --vantage",
+                spelled(event.vantage()),
+                allowed.join(", ")
+            );
+        }
+        ensure!(
+            registered.tenant_id == event.tenant_id,
+            "collector {id} is registered for tenant {}, not {}",
+            registered.tenant_id,
+            event.tenant_id
+        );
+        Ok(())
+    }
+}
+
+/// Parses an event, and fills in defaults from the flags and the clock.
+fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<SourceEvent> {
+    let mut event: v1::Event = form::from_json("Event", json)?;
+    if event.tenant_id.is_empty() {
+        event.tenant_id = arguments.tenant.clone().context("the event has no tenant_id: add it, or give --tenant")?;
+    }
+    if event.vantage == 0 {
+        event.vantage = v1::Vantage::from(arguments.vantage.unwrap_or(VantageName::SelfReported)).into();
+    }
+    if event.observed_unix_ns == 0 {
+        event.observed_unix_ns = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
+    }
+    if event.event_id.is_empty() {
+        event.event_id = uuid::Uuid::now_v7().as_bytes().to_vec();
+    }
+    scope.check(&event)?;
+    let bytes = event.encoded_len();
+    ensure!(bytes <= EVENT_BYTES_MAX, "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into payloads");
+    let source = SourceKey::of("event", &[event.tenant_id.as_bytes(), &event.event_id]);
+    Ok(SourceEvent::read_from(source, &event))
+}
+
+/// The receipts of an append so far.
+#[derive(Default)]
+struct AppendProgress {
+    scope: CollectorScope,
+    summary: AppendSummary,
+    rows: Vec<[String; 4]>,
+    receipts: Vec<Value>,
+    /// Receipts of events that an earlier run left in the journal.
+    earlier: Vec<Value>,
+    /// The last line up to which all events are in the log.
+    taken: u64,
+    /// Lines of the call in flight.
+    in_flight: Vec<(u64, SourceKey)>,
+}
+
+impl AppendProgress {
+    /// On success every line is in the log. Events before an unreadable line are in the log or in the journal.
+    async fn append_all(&mut self, arguments: &AppendArguments, collector: &mut Collector) -> Result<()> {
+        let mut events = events(&arguments.file)?;
+        loop {
+            let (mut some, mut unreadable) = (Vec::new(), None);
+            for (number, json) in events.by_ref().take(BATCH_EVENTS) {
+                match json.and_then(|json| read(&json, arguments, &self.scope)) {
+                    Ok(event) => some.push((number, event)),
+                    Err(error) => {
+                        unreadable = Some(error.context(format!("line {number}")));
+                        break;
+                    }
+                }
+            }
+            let is_end = some.is_empty();
+            self.append(some, collector).await?;
+            match unreadable {
+                Some(error) => return Err(error),
+                None if is_end => return Ok(()),
+                None => {}
+            }
+        }
+    }
+
+    /// Appends events, given with their line numbers. With no events, flushes the journal.
+    async fn append(&mut self, some: Vec<(u64, SourceEvent)>, collector: &mut Collector) -> Result<()> {
+        self.in_flight = some.iter().filter_map(|(number, event)| Some((*number, event.source?))).collect();
+        let last = some.last().map(|(number, _)| *number);
+        let appended = collector.append(some.into_iter().map(|(_, event)| event).collect()).await?;
+        self.taken = last.unwrap_or(self.taken);
+        self.in_flight.clear();
+        self.take(&appended)
+    }
+
+    /// Describes up to which line events are in the log or in the journal.
+    fn progress_message(&self, collector: &Collector) -> String {
+        let signed = self.in_flight.iter().take_while(|(_, source)| collector.knows(source)).last();
+        let taken = signed.map_or(self.taken, |(number, _)| *number);
+        match (taken, collector.waiting_events()) {
+            (0, 0) => "nothing was appended".to_owned(),
+            (0, waiting) => {
+                format!("nothing of this was appended; the journal still has {waiting} events of earlier runs, which the next append sends")
+            }
+            (_, 0) => format!("the events up to line {taken} are in the log; the later ones were not appended"),
+            (_, waiting) => format!(
+                "do not append the events up to line {taken} again: they are in the log, or among the {waiting} events in the journal, which \
+                 the next append sends. The later events were not appended"
+            ),
+        }
+    }
+
+    /// After a failed write, events may or may not be in the journal.
+    fn progress_message_after_journal_error(&self) -> String {
+        let taken = match self.taken {
+            0 => "none of the events is in the log yet".to_owned(),
+            taken => format!("the events up to line {taken} are in the log"),
+        };
+        format!("{taken}; the next append sends those of the others that the journal has")
+    }
+
+    fn take(&mut self, appended: &AppendReport) -> Result<()> {
+        self.summary.add(appended);
+        for (told, receipts) in [(&mut self.earlier, &appended.earlier), (&mut self.receipts, &appended.receipts)] {
+            for receipt in receipts {
+                for (event, index) in receipt.events.iter().zip(receipt.first_index..) {
+                    told.push(json!({ "index": index.to_string(), "receipt": form::to_json("EventReceipt", event)? }));
+                    self.rows.push(row(index, event));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A rejected event is recorded only as a rejection, so the output must point it out.
+    fn answer(self) -> CommandOutput {
+        let mut text = table(["ENTRY", "SESSION POSITION", "VERDICT", "FINDINGS"], self.rows);
+        let rejected = self.summary.rejected();
+        let but = if rejected > 0 { format!(", {rejected} REJECTED: the log records the rejection, not the event") } else { String::new() };
+        let waited = if self.summary.earlier > 0 { ", including events from the journal" } else { "" };
+        text.push_str(&format!("\n{} appended{waited}, {} known before{but}\n", self.summary.appended, self.summary.known));
+        let json = json!({ "receipts": self.receipts, "earlier": self.earlier, "summary": self.summary.json() });
+        let exit = if rejected > 0 { Exit::Failed } else { Exit::Done };
+        CommandOutput::new("proofline.append/v1", json, text).with_exit(exit)
+    }
+}
+
+fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
+    let (position, verdict) = match receipt.rejection() {
+        v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), crate::describe::verdict(receipt.verdict()).to_owned()),
+        reason => {
+            let reason = reason.as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+            ("-".to_owned(), format!("rejected: {reason}"))
+        }
+    };
+    let findings: Vec<_> = receipt.findings.iter().map(|finding| finding.rule_id.as_str()).collect();
+    [index.to_string(), position, verdict, findings.join(" ")]
+}

@@ -1,0 +1,196 @@
+//! `proofline import`
+
+pub(crate) mod arguments;
+mod dry_run;
+mod ocsf;
+mod reader;
+mod report;
+mod traces;
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, bail};
+use indicatif::ProgressBar;
+use proofline_client::{AppendError, Collector, SourceEvent};
+use proofline_traces::Pseudonyms;
+
+use self::{
+    arguments::{ImportArguments, ImportCommand, SubjectMode},
+    reader::{EventOwner, ImportItem, ImportReader},
+    report::ImportReport,
+};
+use crate::{
+    connection::Connection,
+    exit::Exit,
+    lane::warn_of_loss,
+    otlp::content::{PayloadStore, pseudonyms},
+    output::CommandOutput,
+    progress,
+};
+
+/// Events per batch: enough to amortize the signature and the fsync.
+const BATCH_EVENTS: usize = 512;
+/// Time after which a partial batch is sent when the input pauses.
+const LINGER: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        ImportCommand::Otlp(it) => import::<traces::OtlpReader>(&it, &it.common, it.payloads.as_deref(), connect).await,
+        ImportCommand::Ocsf(it) => import::<ocsf::OcsfReader>(&it, &it.common, None, connect).await,
+    }
+}
+
+async fn import<R: ImportReader>(
+    input: &R::Arguments,
+    arguments: &ImportArguments,
+    payloads: Option<&Path>,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    if arguments.dry_run {
+        return dry_run::run::<R>(input, arguments, connect().ok().as_ref()).await;
+    }
+    let connection = connect()?;
+    let since = Instant::now();
+    let mut import = Import::new(arguments, payloads, &connection)?;
+    let whose = whose(arguments, &connection)?;
+    if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
+        bail!(
+            "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not cover: it is new, or an old copy, and their \
+             events would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import anyway",
+            arguments.lane.named(&connection)?.id,
+            arguments.lane.lane,
+            arguments.lane.journals(&connection).display(),
+        );
+    }
+    let mut reader = R::open(input, whose, &import.progress).await?;
+    reader.check(&connection, &arguments.lane).await?;
+    match import.collector.follow().await {
+        Ok(followed) => import.report.appended.add(&followed),
+        Err(error) => return Err(anyhow::Error::from(error).context("nothing was imported")),
+    }
+    let ended = import.import_all(&mut reader).await;
+    import.report.read = reader.tally(import.report.appended.known);
+    warn_of_loss(&import.collector);
+    import.report.appended.add(&import.collector.take_untold());
+    import.progress.finish_and_clear();
+    let answer = import.report.answer(since);
+    Ok(match ended {
+        Ok(()) => match import.collector.close().await {
+            Ok(_) => import.report.judge(answer),
+            Err(error) => {
+                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
+            }
+        },
+        // Nothing was appended, so there is no summary to print.
+        Err(error) if import.report.appended.is_empty() && import.collector.waiting() == 0 => return Err(error),
+        Err(error) => {
+            let waiting = match (import.collector.waiting_events(), error.downcast_ref()) {
+                (0, _) | (_, Some(AppendError::Journal(_))) => String::new(),
+                (events, _) => format!("{events} events wait in the journal; "),
+            };
+            answer.with_error(error.context(format!("{waiting}fix this, then repeat the import: it continues where this one ended")))
+        }
+    })
+}
+
+/// An import in progress.
+struct Import {
+    collector: Collector,
+    payloads: Option<PayloadStore>,
+    batch: Vec<SourceEvent>,
+    report: ImportReport,
+    progress: ProgressBar,
+}
+
+fn whose(arguments: &ImportArguments, connection: &Connection) -> Result<EventOwner> {
+    let pseudonyms = match arguments.subjects {
+        SubjectMode::AsGiven => Pseudonyms::AsGiven,
+        SubjectMode::Pseudonym => {
+            let beside = || arguments.lane.journals(connection).join("pseudonym.key");
+            pseudonyms(&arguments.pseudonym_key.clone().unwrap_or_else(beside))?
+        }
+    };
+    Ok(EventOwner::of(arguments, pseudonyms))
+}
+
+impl Import {
+    fn new(arguments: &ImportArguments, payloads: Option<&Path>, connection: &Connection) -> Result<Self> {
+        Ok(Self {
+            collector: arguments.lane.open(connection)?,
+            payloads: payloads.map(PayloadStore::open).transpose()?,
+            batch: Vec::new(),
+            report: ImportReport::default(),
+            progress: progress::counter("events"),
+        })
+    }
+
+    /// On success every readable event is in the log.
+    async fn import_all(&mut self, reader: &mut impl ImportReader) -> Result<()> {
+        let read = self.read_all(reader).await;
+        if read.as_ref().err().is_some_and(|error| Exit::of(error) == Exit::Unreachable) {
+            return read;
+        }
+        // Count what was committed so far, even if the rest fails.
+        self.report.appended.add(&self.collector.take_untold());
+        self.send().await?;
+        self.progress.set_message("waiting for the last receipts");
+        self.report.appended.add(&self.collector.flush().await?);
+        read
+    }
+
+    async fn read_all(&mut self, reader: &mut impl ImportReader) -> Result<()> {
+        loop {
+            let items = tokio::select! {
+                items = reader.next() => items,
+                driven = self.collector.drive() => {
+                    self.report.appended.add(&driven?);
+                    continue;
+                }
+                () = tokio::time::sleep(LINGER), if !self.batch.is_empty() => {
+                    self.send().await?;
+                    continue;
+                }
+            };
+            self.report.add_problems(reader.take_problems(), &self.progress);
+            let Some(items) = items else { return Ok(()) };
+            self.take(items).await?;
+        }
+    }
+
+    async fn take(&mut self, items: Vec<ImportItem>) -> Result<()> {
+        let was_imported_by_first_release = items.iter().filter_map(|it| it.first_release).any(|it| self.collector.knows(&it.key));
+        for event in items {
+            self.progress.inc(1);
+            let first = event.first_release.filter(|_| was_imported_by_first_release);
+            let is_known = self.collector.knows(&event.key) || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
+            if is_known {
+                // Known events get no new salts: the commitments in the log need the first ones.
+                self.report.appended.known += 1;
+            } else {
+                self.take_event(event).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_event(&mut self, ImportItem { key, mut event, content, .. }: ImportItem) -> Result<()> {
+        if let Some(payloads) = self.payloads.as_mut().filter(|_| !content.is_empty()) {
+            payloads.commit(&mut event, &content)?;
+            self.report.committed += content.len() as u64;
+        }
+        self.batch.push(SourceEvent::read_from(key, &event));
+        if self.batch.len() >= BATCH_EVENTS { self.send().await } else { Ok(()) }
+    }
+
+    async fn send(&mut self) -> Result<()> {
+        if let Some(payloads) = &mut self.payloads {
+            payloads.sync()?;
+        }
+        let appended = self.collector.enqueue(std::mem::take(&mut self.batch)).await?;
+        self.report.appended.add(&appended);
+        Ok(())
+    }
+}

@@ -1,0 +1,114 @@
+//! Arguments of `proofline import`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::arguments::{LaneArguments, ToolMapArguments, VantageName};
+
+const OTLP_HELP: &str = "\
+Reads spans that follow OpenTelemetry's GenAI and MCP conventions, OpenInference or OpenLLMetry, and those of the Vercel AI SDK, \
+LiteLLM, Claude Code, Codex, Gemini CLI and Copilot. Agent runs become RunStarted and RunEnded, model calls ModelCall, tool calls \
+ActionIntent and ActionOutcome. docs/TRACES.md has the whole table. Messages, arguments and results never enter the log: with --payloads their \
+salted digests do, and the content stays in that directory. The journal of the collector and lane remembers the imported spans, and the \
+key of the pseudonyms: keep it, and import the same source through the same lane, so that nothing is imported twice. The command \
+reports each unreadable line, imports the rest, and ends with exit code 1.
+
+--tools says what each tool does; without it the log has only the name of a called tool. docs/TOOLS.md lists the shipped maps and the \
+file format.
+
+Examples:
+  proofline import otlp traces.jsonl --dry-run            # prints the events, appends nothing
+  proofline import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme \\
+      --issuer https://idp.acme.example --payloads ./payloads";
+
+const OCSF_HELP: &str = "\
+Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/SIEM.md has \
+the table. Import the same source through the same lane: its journal remembers what was imported. The command refuses what Proofline \
+itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
+
+Examples:
+  proofline import ocsf audit.jsonl --dry-run             # prints the events, appends nothing
+  proofline import ocsf audit.jsonl.gz --collector storage --key storage.key.pem --tenant acme \\
+      --issuer https://idp.acme.example --rename arn:aws:s3:::=s3://
+  proofline review unasked --tenant acme";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ImportCommand {
+    /// Import OpenTelemetry traces and logs: OTLP as JSON or protobuf, plain or compressed
+    #[command(after_help = OTLP_HELP)]
+    Otlp(OtlpArguments),
+    /// Import the audit log of a system that agents act on: OCSF API Activity
+    #[command(after_help = OCSF_HELP)]
+    Ocsf(OcsfArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OtlpArguments {
+    /// Files of traces and logs, or - for standard input. Give all files of a trace together
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) common: ImportArguments,
+    /// Where the spans were observed
+    #[arg(long, value_enum, default_value = "self-reported")]
+    pub(crate) vantage: VantageName,
+    #[command(flatten)]
+    pub(crate) map: ToolMapArguments,
+    /// Directory for messages, arguments and results, with their salts [default: they are dropped]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) payloads: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OcsfArguments {
+    /// Files of OCSF events as JSON, plain or compressed, or - for standard input
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Attribute that names the agent; repeat it to try several in order [default: ai_agent.uid, ai_agent.name, actor.app_uid, actor.app_name]
+    #[arg(long, value_name = "ATTRIBUTE")]
+    pub(crate) agent_from: Vec<String>,
+    /// Replace the beginning of resource names, so that they match the names that agents ask with; repeatable
+    #[arg(long, value_name = "OLD=NEW", value_parser = replacement)]
+    pub(crate) rename: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) common: ImportArguments,
+}
+
+/// Options that all imports share.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    /// Print the events as `proofline append` takes them, and append nothing; works offline
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) lane: LaneArguments,
+    /// Tenant of the events
+    #[arg(long, env = "PROOFLINE_TENANT", required_unless_present = "dry_run")]
+    pub(crate) tenant: Option<String>,
+    /// Identity provider of the users in the files
+    #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
+    pub(crate) issuer: Option<String>,
+    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque
+    #[arg(long, value_enum, default_value = "pseudonym")]
+    pub(crate) subjects: SubjectMode,
+    /// Key of the pseudonyms, created if missing [default: `pseudonym.key` in the directory of the journals]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) pseudonym_key: Option<PathBuf>,
+    /// Import although this journal does not cover the lane's earlier batches; events that are in the log are appended again
+    #[arg(long)]
+    pub(crate) new_journal: bool,
+}
+
+/// How a user's id becomes a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SubjectMode {
+    // A keyed hash, because the id may name a person. Not a doc comment: help for values would double the length of the help.
+    Pseudonym,
+    // Unchanged, because the id is already opaque.
+    AsGiven,
+}
+
+fn replacement(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(old, new)| (old.to_owned(), new.to_owned())).ok_or("expected OLD=NEW, such as arn:aws:s3:::=s3://")
+}

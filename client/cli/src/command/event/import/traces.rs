@@ -1,0 +1,124 @@
+//! `proofline import otlp`
+
+use anyhow::Result;
+use indicatif::ProgressBar;
+use proofline_client::SourceKey;
+use proofline_traces::{KnownIdentity, MappedEvent, MappingSummary, TraceSource};
+use proofline_verifier::escape;
+use serde_json::json;
+
+use super::{
+    arguments::OtlpArguments,
+    reader::{EventOwner, FirstRelease, ImportItem, ImportReader, ReadSummary},
+};
+use crate::{command::event::summary::row, input::InputProblem, otlp::trace_stream::TraceStream};
+
+/// Limit of skipped span kinds that are named.
+const KINDS_MAX: usize = 8;
+
+pub(super) struct OtlpReader {
+    incoming: TraceStream,
+    source: TraceSource,
+    has_tool_map: bool,
+    mapped: MappingSummary,
+}
+
+impl ImportReader for OtlpReader {
+    type Arguments = OtlpArguments;
+
+    async fn open(
+        arguments: &OtlpArguments,
+        EventOwner { tenant_id, issuer, pseudonyms }: EventOwner,
+        progress: &ProgressBar,
+    ) -> Result<Self> {
+        Ok(Self {
+            source: TraceSource {
+                tenant_id,
+                issuer,
+                pseudonyms,
+                vantage: arguments.vantage.into(),
+                tools: arguments.map.load()?,
+                own: KnownIdentity::default(),
+            },
+            incoming: TraceStream::open(&arguments.files, progress).await?,
+            has_tool_map: !arguments.map.tools.is_empty(),
+            mapped: MappingSummary::default(),
+        })
+    }
+
+    async fn next(&mut self) -> Option<Vec<ImportItem>> {
+        let mapped = self.source.map(self.incoming.next().await?);
+        self.mapped += mapped.summary;
+        self.incoming.report(mapped.troubles);
+        let item = |it: MappedEvent| ImportItem {
+            key: key(&it),
+            first_release: Some(FirstRelease { key: first_key(&it), made_event: it.is_of_first_release }),
+            event: it.event,
+            content: it.content,
+        };
+        Some(mapped.events.into_iter().map(item).collect())
+    }
+
+    fn take_problems(&mut self) -> Vec<InputProblem> {
+        std::mem::take(&mut self.incoming.problems)
+    }
+
+    fn tally(&self, known: u64) -> ReadSummary {
+        let rows = vec![
+            row("traces", self.mapped.traces),
+            row("spans", self.mapped.spans),
+            row("spans of an unknown kind", self.mapped.left_out),
+            row("spans that repeat a call", self.mapped.folded),
+            row("events without an agent", self.mapped.without_agent),
+        ];
+        let json = json!({
+            "traces": self.mapped.traces.to_string(),
+            "spans": self.mapped.spans.to_string(),
+            "unmapped_spans": self.mapped.left_out.to_string(),
+            "left_out_of_agents": self.mapped.left_out_of_agents.iter().map(|(what, count)| (what.clone(), count.to_string().into())).collect::<serde_json::Map<_, _>>(),
+            "folded_spans": self.mapped.folded.to_string(),
+            "orphaned_spans": self.mapped.orphans.to_string(),
+            "events_without_agent": self.mapped.without_agent.to_string(),
+        });
+        ReadSummary { is_empty: self.mapped.traces == 0, rows, json, notes: self.notes(known) }
+    }
+}
+
+impl OtlpReader {
+    fn notes(&self, known: u64) -> Vec<String> {
+        let mut notes = Vec::new();
+        let mapped = &self.mapped;
+        if mapped.spans > 0 && mapped.spans == mapped.left_out {
+            notes.push(format!("note: none of the {} spans says what an agent did", mapped.spans));
+        }
+        if !mapped.left_out_of_agents.is_empty() {
+            let mut kinds: Vec<_> = mapped.left_out_of_agents.iter().collect();
+            kinds.sort_by_key(|(what, count)| (std::cmp::Reverse(**count), *what));
+            let more = kinds.len().saturating_sub(KINDS_MAX);
+            let mut named: Vec<_> = kinds.iter().take(KINDS_MAX).map(|(what, count)| format!("{count} of {}", escape(what))).collect();
+            named.extend((more > 0).then(|| format!("{more} other kinds")));
+            notes.push(format!("note: some spans of agents were not imported: {}", named.join(", ")));
+        }
+        if mapped.orphans > 0 && mapped.without_agent > 0 {
+            notes.push(format!(
+                "note: what some agents did has no agent, for the spans around are not in these files ({} are missing one): import the files of \
+                 one trace together",
+                mapped.orphans
+            ));
+        }
+        if self.has_tool_map && known > 0 {
+            notes.push(format!("note: {known} events were in the log before, and stay as they were: a new --tools does not change them"));
+        }
+        notes
+    }
+}
+
+/// Returns the deduplication key of an event's source.
+fn key(mapped: &MappedEvent) -> SourceKey {
+    SourceKey::of("trace", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
+}
+
+/// Returns the key that the first release used. It mapped traces differently, and its events must not be duplicated.
+fn first_key(mapped: &MappedEvent) -> SourceKey {
+    SourceKey::of("otel", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
+}

@@ -1,0 +1,308 @@
+//! `proofline propose`
+
+use std::{
+    ffi::OsString,
+    fmt, fs, io,
+    os::unix::process::ExitStatusExt as _,
+    process::ExitStatus,
+    str::FromStr,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Error, Result, anyhow, bail};
+use clap::{Args, ValueEnum as _};
+use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, ProposeError};
+use proofline_ledger::misformed;
+use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
+use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::{
+    arguments::{CollectorArguments, ToolMapArguments, VantageName, seconds},
+    connection::Connection,
+    exit::Exit,
+    form,
+    identity::NamedKey,
+    output::{CommandOutput, facts},
+};
+
+const SCHEMA: &str = "proofline.propose/v1";
+/// Timeout for flushing the journal at exit; the next command sends the rest.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+const PROPOSE_HELP: &str = "\
+The command runs only if the verdict is ALLOW. Its output and exit code are passed on, and its outcome is recorded. Otherwise nothing \
+runs, and the exit code says why: 6 denied by a rule or a containment, 8 needs an approval, 9 the person must sign in again, \
+1 the ledger rejected the description of the call, 5 no verdict in time.
+
+An approval covers exactly this tool, server and arguments in this session. With --wait the command runs as soon as it is approved. \
+Each call uses a free lane, from 63 down to 1; `append` and `import` use lane 0 unless you give another.
+
+Examples:
+  proofline propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --arguments '{\"customer\": 7}' --tenant acme --wait 600 -- ./refund 7
+  proofline propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --tenant acme --output json";
+
+#[derive(Debug, Args)]
+#[command(after_help = PROPOSE_HELP)]
+pub(crate) struct ProposeArguments {
+    #[command(flatten)]
+    pub(crate) of: CollectorArguments,
+    /// Tenant of the session [default: the profile's]
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    pub(crate) tenant: Option<String>,
+    /// Where the collector observes the action [default: the profile's, else self-reported]
+    #[arg(long, value_enum)]
+    pub(crate) vantage: Option<VantageName>,
+    /// Session of the agent
+    #[arg(long, value_name = "ID")]
+    pub(crate) session: String,
+    /// Agent that is about to act
+    #[arg(long, value_name = "ID")]
+    pub(crate) agent: String,
+    /// Person for whom it acts: the subject at the identity provider, or a pseudonym
+    #[arg(long)]
+    pub(crate) subject: String,
+    /// Identity provider of the subject
+    #[arg(long, value_name = "URI", default_value = "")]
+    pub(crate) issuer: String,
+    /// Tool that it is about to call
+    #[arg(long, value_name = "NAME")]
+    pub(crate) tool: String,
+    /// MCP server of the tool
+    #[arg(long, value_name = "ID", default_value = "")]
+    pub(crate) server: String,
+    #[command(flatten)]
+    pub(crate) map: ToolMapArguments,
+    /// Arguments of the call: JSON, @FILE, or - for standard input. A call without them cannot be approved
+    #[arg(long, value_name = "JSON")]
+    pub(crate) arguments: Option<String>,
+    /// Seconds to wait for the verdict
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+    pub(crate) within: Duration,
+    /// Seconds to wait for an approval, if the call needs one
+    #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = seconds)]
+    pub(crate) wait: Duration,
+    /// Without COMMAND: seconds until the outcome counts as unknown, unless `proofline outcome` reports it
+    #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = seconds, conflicts_with = "command")]
+    pub(crate) outcome_within: Duration,
+    /// Command to run if the call is allowed [default: print a permit for `proofline outcome`]
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
+
+/// Names an action that was allowed: its lane, and the id of its intent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PermitName {
+    pub(crate) lane: u32,
+    pub(crate) event_id: Vec<u8>,
+}
+
+impl fmt::Display for PermitName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}-{}", self.lane, hex::encode(&self.event_id))
+    }
+}
+
+impl FromStr for PermitName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parts = text.split_once('-').and_then(|(lane, id)| Some((lane.parse().ok()?, hex::decode(id).ok()?)));
+        match parts {
+            Some((lane @ 1..64, event_id)) if event_id.len() == 16 => Ok(Self { lane, event_id }),
+            _ => Err("expected a permit, as `proofline propose` prints it"),
+        }
+    }
+}
+
+pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
+    let own = arguments.of.named(connection)?;
+    let proposal = proposal(&arguments, own)?;
+    let proposer = arguments.of.proposer(connection)?;
+    let answer = match proposer.propose(&proposal).await {
+        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)?),
+        Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
+        Ok(other) => not_allowed(other),
+        Err(error) => Err(no_verdict(error)),
+    };
+    match tokio::time::timeout(CLOSE_TIMEOUT, proposer.close()).await {
+        Ok(Ok(())) => {}
+        // The missing verdict is the error to report.
+        Ok(Err(_)) | Err(_) if answer.is_err() => {}
+        Ok(Err(_)) | Err(_) => {
+            anstream::eprintln!("note: the journal still has events for the log; the next `proofline propose` sends them")
+        }
+    }
+    answer
+}
+
+fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
+    let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
+    let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
+    let CallIntent { intent, arguments } = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let vantage = options.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
+    let initiator = v1::Principal {
+        kind: v1::PrincipalKind::Human.into(),
+        issuer: options.issuer.clone(),
+        subject: options.subject.clone(),
+        ..Default::default()
+    };
+    let agent = v1::Agent { agent_id: options.agent.clone(), ..Default::default() };
+    let event = v1::Event {
+        tenant_id: options
+            .tenant
+            .clone()
+            .or(own.tenant)
+            .context("no tenant: give --tenant, set PROOFLINE_TENANT, or use the profile of a collector")?,
+        vantage: v1::Vantage::from(vantage.unwrap_or(VantageName::SelfReported)).into(),
+        session: Some(v1::SessionRef { session_id: options.session.clone(), ..Default::default() }),
+        attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
+        body: Some(Body::ActionIntent(intent)),
+        ..Default::default()
+    };
+    // The ledger would record a permanent rejection.
+    if let Some(part) = misformed(&v1::Event { event_id: vec![0; 16], ..event.clone() }) {
+        bail!("the event is malformed: {part}");
+    }
+    let proposal = Proposal::new(event)?.within(options.within).waiting_for_approval(options.wait);
+    let proposal = if options.command.is_empty() { proposal.reported_elsewhere(options.outcome_within) } else { proposal };
+    Ok(match arguments {
+        Some(text) => proposal.with_arguments(&text)?,
+        None => proposal,
+    })
+}
+
+fn json_of(typed: &str) -> Result<Value> {
+    let text = match typed.strip_prefix('@') {
+        Some(file) => fs::read_to_string(file).with_context(|| file.to_owned())?,
+        None if typed == "-" => io::read_to_string(io::stdin())?,
+        None => typed.to_owned(),
+    };
+    serde_json::from_str(&text).context("--arguments is not JSON")
+}
+
+/// Runs an allowed command, and reports its outcome.
+async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> {
+    let (program, arguments) = command.split_first().context("no command is named")?;
+    let began = Instant::now();
+    let mut child = match Command::new(program).args(arguments).spawn() {
+        Ok(child) => child,
+        Err(error) => {
+            report(permit, v1::ActionOutcome { status: OutcomeStatus::Cancelled.into(), ..Default::default() }).await;
+            return Err(Error::from(error).context(format!("{} was allowed, but cannot be run", program.display())));
+        }
+    };
+    let status = loop {
+        tokio::select! {
+            status = child.wait() => break status?,
+            // The child gets the signal too, and its reaction is the outcome.
+            Ok(()) = tokio::signal::ctrl_c() => {}
+        }
+    };
+    report(permit, outcome_of(status, began.elapsed())).await;
+    let code = status.code().or_else(|| Some(128 + status.signal()?)).and_then(|code| u8::try_from(code).ok());
+    Ok(CommandOutput::new(SCHEMA, Value::Null, String::new()).with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
+}
+
+fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
+    let error_type = match (status.code(), status.signal()) {
+        (Some(0), _) => String::new(),
+        (Some(code), _) => format!("exit code {code}"),
+        (None, signal) => format!("signal {}", signal.unwrap_or_default()),
+    };
+    let of = if status.success() { OutcomeStatus::Succeeded } else { OutcomeStatus::Failed };
+    let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    v1::ActionOutcome { status: of.into(), error_type, duration_ms, ..Default::default() }
+}
+
+/// The action has run even if the report fails. Closing the lane warns about an unsent report.
+async fn report(permit: Permit, outcome: v1::ActionOutcome) {
+    drop(permit.report(outcome).await);
+}
+
+/// Prints the permit with which another process reports the outcome.
+fn permitted(permit: &Permit) -> Result<CommandOutput> {
+    let decided = permit.decided();
+    let name = PermitName { lane: decided.lane, event_id: decided.event_id.clone() }.to_string();
+    let mut json = json_of_decided("allow", decided)?;
+    if let Some(object) = json.as_object_mut() {
+        object.insert("permit".to_owned(), Value::from(name.as_str()));
+    }
+    let text = facts([
+        ("verdict", "ALLOW".to_owned()),
+        ("entry", decided.index.to_string()),
+        ("permit", name.clone()),
+        ("afterwards", format!("proofline outcome {name} succeeded (or failed)")),
+    ]);
+    Ok(CommandOutput::new(SCHEMA, json, text))
+}
+
+/// Explains why nothing runs, and what to do next.
+fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
+    let (word, decided, exit, said) = match proposed {
+        ProposalResult::Allowed(_) => bail!("what is allowed is run"),
+        ProposalResult::Denied(of) => {
+            let said = format!("denied by {} (entry {}); nothing was run", reasons(&of), of.index);
+            ("deny", of, Exit::Denied, said)
+        }
+        ProposalResult::ApprovalNeeded(of) => {
+            let how = if of.receipt.action_digest.is_empty() {
+                "which is impossible without the arguments of the call: give --arguments".to_owned()
+            } else {
+                format!(
+                    "a person with a responder key can grant it with `proofline approval grant {}`. Then propose the same call again, or wait for the approval with --wait",
+                    of.index
+                )
+            };
+            let said = format!("{} requires an approval; {how}. Nothing was run", reasons(&of));
+            ("require_approval", of, Exit::ApprovalNeeded, said)
+        }
+        ProposalResult::StepUpNeeded(of) => {
+            let said =
+                format!("{} requires that the person signs in again; then propose the same call again. Nothing was run", reasons(&of));
+            ("step_up", of, Exit::SignInNeeded, said)
+        }
+        ProposalResult::Rejected(of) => {
+            let reason = of.receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+            let field = if of.receipt.field.is_empty() { String::new() } else { format!(", {}", of.receipt.field) };
+            let said = format!("the ledger rejected the description of the call: {reason}{field} (entry {}). Nothing was run", of.index);
+            ("rejected", of, Exit::Failed, said)
+        }
+    };
+    Ok(CommandOutput::new(SCHEMA, json_of_decided(word, &decided)?, String::new()).with_error(anyhow!(said)).with_exit(exit))
+}
+
+fn json_of_decided(word: &str, decided: &ProposalDecision) -> Result<Value> {
+    Ok(json!({
+        "go": word == "allow",
+        "verdict": word,
+        "index": decided.index.to_string(),
+        "event_id": hex::encode(&decided.event_id),
+        "receipt": form::to_json("EventReceipt", &decided.receipt)?,
+    }))
+}
+
+/// Names the rules and containments that caused the verdict.
+fn reasons(decided: &ProposalDecision) -> String {
+    let counts = |finding: &&v1::Finding| match finding.kind() {
+        FindingKind::Match | FindingKind::RuleError => true,
+        FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
+        FindingKind::Unspecified | FindingKind::ObserveOnly | FindingKind::Approved => false,
+    };
+    let name = |finding: &v1::Finding| match finding.containment_id {
+        0 => finding.rule_id.clone(),
+        id => format!("{} (containment {id})", finding.rule_id),
+    };
+    let named: Vec<_> = decided.receipt.findings.iter().filter(counts).map(name).collect();
+    if named.is_empty() { "the ledger".to_owned() } else { named.join(", ") }
+}
+
+/// The errors of a lane have exit codes and hints of their own.
+fn no_verdict(error: ProposeError) -> Error {
+    let error = match error {
+        ProposeError::Append(error) => Error::from(error),
+        error => Error::from(error),
+    };
+    error.context("no verdict, and nothing was run")
+}

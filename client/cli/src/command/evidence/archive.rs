@@ -1,0 +1,223 @@
+//! `proofline archive` and `proofline archive-check`: the log as tlog-tiles in a directory.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use proofline_client::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
+use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint};
+use serde_json::json;
+
+use super::{
+    checkpoint::{add_ended, ended_rows},
+    verify,
+};
+use crate::{
+    arguments::GlobalOptions,
+    connection::{CheckedCheckpoint, Connection},
+    exit::Exit,
+    output::{CommandOutput, facts},
+    progress,
+};
+
+pub(crate) const EVERY_END: &str = "the trust policy does not name the end of every earlier log: derive one with `proofline node policy`";
+const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ArchiveCommand {
+    /// Copy the verified log into a directory as C2SP tlog-tiles; a later run adds the new entries
+    Export(ArchiveArguments),
+    /// Verify every file of an archive against its checkpoint, offline
+    Check(ArchiveCheckArguments),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  proofline archive /srv/ledger        # then serve the directory with any web server
+
+The files are `checkpoint`, `tile/<L>/<N>[.p/<W>]` and `tile/entries/<N>[.p/<W>]` (C2SP tlog-tiles). The command verifies
+every tile, and writes the checkpoint last. `proofline replay --archive` needs nothing else. A successor log N goes to `log/N`.
+An archive has no collector signatures, facts of decisions, payloads or trust policy.
+Entries say what agents did: serve `tile/entries` to auditors only.")]
+pub(crate) struct ArchiveArguments {
+    /// Directory of the archive, created if missing
+    pub(crate) directory: PathBuf,
+    /// Archive only this log [default: all]
+    #[arg(long, value_name = "N")]
+    pub(crate) log: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  proofline archive-check /srv/ledger --policy ledger.policy
+
+Exit code 3: a file contradicts the checkpoint. Exit code 4: a file is missing, or does not belong there.")]
+pub(crate) struct ArchiveCheckArguments {
+    /// Directory of the archive
+    pub(crate) directory: PathBuf,
+    /// Check only this log [default: all]
+    #[arg(long, value_name = "N")]
+    pub(crate) log: Option<u32>,
+    /// Trust policy file [default: the profile's]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) policy: Option<PathBuf>,
+}
+
+pub(super) async fn export(arguments: &ArchiveArguments, connection: &Connection) -> Result<CommandOutput> {
+    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+    let archive = TileArchive::at(&arguments.directory);
+    let is_wanted = |log| arguments.log.is_none_or(|wanted| wanted == log);
+    let ended: Vec<_> =
+        connection.ended_logs()?.into_iter().filter(|it| is_wanted(it.number()) && it.number() < checkpoint.log()).collect();
+    ensure!(arguments.log.is_some() || ended.len() == checkpoint.log() as usize, EVERY_END);
+    let mut runs = Vec::new();
+    for log in &ended {
+        runs.push((log.last().clone(), finish(&archive, log, connection).await?));
+    }
+    if is_wanted(checkpoint.log()) {
+        runs.push((checkpoint.to_checkpoint(), extend(&archive, &checkpoint, &note, connection).await?));
+    }
+    let archived = ArchiveReport { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
+    let (checkpoint, _) = runs.last().context("the trust policy names no such log")?;
+    let entries = archived.kept + archived.fetched;
+    let directory = arguments.directory.display().to_string();
+    let rows = [
+        ("archive", directory.clone()),
+        ("origin", checkpoint.origin.to_string()),
+        ("entries", entries.to_string()),
+        ("root", checkpoint.root.to_string()),
+        ("fetched", archived.fetched.to_string()),
+        ("kept", archived.kept.to_string()),
+        ("not in it", NOT_IN_IT.to_owned()),
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let mut json = json!({
+        "directory": directory,
+        "origin": checkpoint.origin.as_str(),
+        "entries": entries.to_string(),
+        "root": checkpoint.root.to_string(),
+        "fetched": archived.fetched.to_string(),
+        "kept": archived.kept.to_string(),
+    });
+    add_ended(&mut json, &ended);
+    Ok(CommandOutput::new("proofline.archive/v1", json, text))
+}
+
+async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<ArchiveReport> {
+    let bar = progress::bar(to.size.within_log().0, "entries");
+    let archived = archive.of_log(to.log()).extend(&connection.client, to, note, |entries| bar.inc(entries)).await;
+    bar.finish_and_clear();
+    Ok(archived?)
+}
+
+/// Archives an ended log up to its end. After that, no node has to serve it.
+async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<ArchiveReport> {
+    let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
+    if let Some(note) = archive.of_log(log).checkpoint().ok().filter(|note| is_last(note)) {
+        match find(archive, &[connection.policy()?.verify_checkpoint(&note)?])?.0 {
+            ArchiveFinding::Whole { .. } | ArchiveFinding::Superfluous(_) => {
+                return Ok(ArchiveReport { kept: ended.last().size.within_log().0, fetched: 0 });
+            }
+            ArchiveFinding::Altered(file) => return Err(TileArchiveError::Differs { file }.into()),
+            ArchiveFinding::OtherRoot(computed) => {
+                return Err(TileArchiveError::OtherRoot { size: ended.last().size, computed, expected: ended.last().root }.into());
+            }
+            ArchiveFinding::Missing(_) => {}
+        }
+    }
+    let note = connection.client.of_log(log).checkpoint().await?;
+    let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
+    ensure!(is_last(&note), "the node does not show log {log} up to its end");
+    if let Some(aside) = archive.set_aside_lost(ended)? {
+        anstream::eprintln!("the archive has entries of log {log} that the ledger lost: they are kept in {}", aside.display());
+    }
+    extend(archive, &checkpoint, &note, connection).await
+}
+
+/// Returns the trusted checkpoint of one log of an archive, or of every log in the archive or the trust policy.
+pub(crate) fn checkpoints(archive: &TileArchive, policy: &Policy, only: Option<u32>) -> Result<Vec<VerifiedCheckpoint>> {
+    let read = |log| -> Result<VerifiedCheckpoint> {
+        let missing = || TileArchiveError::Missing { file: in_log(log, "checkpoint") };
+        let note =
+            archive.of_log(log).checkpoint().map_err(|it| if matches!(it, TileArchiveError::Missing { .. }) { missing() } else { it })?;
+        let checkpoint = policy.verify_checkpoint(&note)?;
+        ensure!(checkpoint.log() == log, "{} is of log {}: name the directory above `log/`", in_log(log, "checkpoint"), checkpoint.log());
+        Ok(checkpoint)
+    };
+    let first = read(only.unwrap_or(0))?;
+    let newest = only.unwrap_or_else(|| archive.newest_log().max(policy.newest_log(first.origin.as_str()).unwrap_or(0)));
+    let later = (first.log() + 1..=newest).map(read);
+    let all = std::iter::once(Ok(first)).chain(later).collect::<Result<Vec<_>>>()?;
+    match all.iter().find(|it| it.end.map_or(it.log() < newest, |end| end.size() != it.size)) {
+        Some(short) => Err(TileArchiveError::Missing { file: format!("the end of log {}", short.log()) }.into()),
+        None => Ok(all),
+    }
+}
+
+fn in_log(log: u32, file: &str) -> String {
+    if log == 0 { file.to_owned() } else { format!("log/{log}/{file}") }
+}
+
+/// Checks the logs in order; returns the first that is not intact, or the last.
+fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
+    let mut whole = 0;
+    for checkpoint in all {
+        let (log, bar) = (checkpoint.log(), progress::bar(checkpoint.size.within_log().0, "entries"));
+        let finding = archive.of_log(log).check(checkpoint, |entries| bar.inc(entries));
+        bar.finish_and_clear();
+        let mut finding = finding?;
+        match &mut finding {
+            ArchiveFinding::Whole { files } => {
+                whole += *files;
+                continue;
+            }
+            ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file) | ArchiveFinding::Superfluous(file) => *file = in_log(log, file),
+            ArchiveFinding::OtherRoot(_) => {}
+        }
+        return Ok((finding, checkpoint));
+    }
+    Ok((ArchiveFinding::Whole { files: whole }, all.last().context("the archive has no log")?))
+}
+
+/// Works offline.
+pub(crate) fn check(arguments: &ArchiveCheckArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+    let policy = verify::policy(arguments.policy.as_deref(), global)?;
+    let archive = TileArchive::at(&arguments.directory);
+    let all = checkpoints(&archive, &policy, arguments.log)?;
+    let ended: Vec<_> = all.iter().filter_map(|it| policy.ended(&it.origin)).cloned().collect();
+    let entries: u64 = all.iter().map(|it| it.size.within_log().0).sum();
+    let (finding, checkpoint) = find(&archive, &all)?;
+    let (verdict, file, exit) = match finding {
+        ArchiveFinding::Whole { files } => (format!("VERIFIED: {files} files are what the checkpoint says"), None, Exit::Done),
+        ArchiveFinding::Altered(file) => (format!("PROVEN WRONG: {file} is not what the checkpoint says"), Some(file), Exit::ProvenWrong),
+        ArchiveFinding::OtherRoot(root) => (
+            format!("PROVEN WRONG: entries and tiles lead to root {root}"),
+            Some(in_log(checkpoint.log(), "checkpoint")),
+            Exit::ProvenWrong,
+        ),
+        ArchiveFinding::Missing(file) => (format!("COULD NOT BE DECIDED: {file} is missing"), Some(file), Exit::Undecided),
+        ArchiveFinding::Superfluous(file) => {
+            (format!("COULD NOT BE DECIDED: {file} belongs to no archive of this size"), Some(file), Exit::Undecided)
+        }
+    };
+    let rows = [
+        ("verdict", verdict.clone()),
+        ("origin", checkpoint.origin.to_string()),
+        ("entries", entries.to_string()),
+        ("root", checkpoint.root.to_string()),
+        ("cosigned by", checkpoint.cosigners.len().to_string()),
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let mut json = json!({
+        "exit_code": exit.number(),
+        "verdict": verdict,
+        "file": file,
+        "origin": checkpoint.origin.as_str(),
+        "entries": entries.to_string(),
+        "root": checkpoint.root.to_string(),
+    });
+    add_ended(&mut json, &ended);
+    Ok(CommandOutput::new("proofline.archive-check/v1", json, text).with_exit(exit))
+}

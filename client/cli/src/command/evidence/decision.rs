@@ -1,0 +1,174 @@
+//! `proofline decision`: exports one decision to a file, and re-evaluates it offline.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result, bail};
+use clap::Subcommand;
+use proofline_client::{IfExists, Link, write_file};
+use proofline_ledger::RuleSet;
+use proofline_proto::v1;
+use proofline_verifier::{EntryIndex, Integrity, Policy, TlogProof, verify_tlog_proof};
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    command::evidence::verify::exit_of,
+    connection::Connection,
+    describe,
+    exit::Exit,
+    output::{CommandOutput, facts as rows},
+};
+
+const SCHEMA: &str = "proofline.decision/v1";
+
+/// All inputs of a decision.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DecisionFile {
+    schema: String,
+    /// The entry and its proof: the exact text of a `.tlog-proof`.
+    proof: String,
+    /// Exact bytes of the facts, in hex.
+    facts: String,
+    /// Exact text of the rules that were in force.
+    rules: String,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DecisionCommand {
+    /// Write one decision to a file: the proven entry, its facts, and the rules then in force
+    #[command(after_help = "Example:\n  proofline decision export 4711 --out 4711.decision")]
+    Export {
+        /// Entry index of an event with a finding
+        index: u64,
+        /// File to write
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Recompute a decision from its file, offline, and compare
+    #[command(after_help = "Example:\n  proofline decision check 4711.decision --policy ledger.policy")]
+    Check {
+        /// File that `decision export` wrote
+        file: PathBuf,
+        /// Trust policy file
+        #[arg(long, value_name = "FILE")]
+        policy: PathBuf,
+    },
+}
+
+pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+    match command {
+        DecisionCommand::Export { index, out } => export(index, &out, &connect()?).await,
+        DecisionCommand::Check { file, policy } => check(&file, &policy),
+    }
+}
+
+async fn export(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
+    let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
+    let log = connection.client.of_entry(proof.index).await?;
+    let facts = log.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
+    let form = DecisionFile {
+        schema: SCHEMA.to_owned(),
+        proof: proof.encode(),
+        facts: hex::encode(facts.facts),
+        rules: rules_at(index, connection).await?,
+    };
+    let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
+    write_file(out, text.as_bytes(), IfExists::Replaced).with_context(|| out.display().to_string())?;
+    let answer = reevaluate(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
+    Ok(CommandOutput {
+        text: format!("{}: entry {index}, its facts, and the rules that were in force\n{}", out.display(), answer.text),
+        ..answer
+    })
+}
+
+/// Returns the rules that were in force when an entry was made.
+async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
+    let ask = |activated_index: u64| {
+        connection.client.call(move |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await })
+    };
+    let newest = ask(0).await?;
+    let then = newest.activations.iter().find(|it| it.activated_index < index);
+    match then {
+        Some(then) => Ok(ask(then.activated_index).await?.rules),
+        None => bail!("no rules were in force at entry {index}"),
+    }
+}
+
+fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
+    let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
+    let form: DecisionFile = serde_json::from_slice(&read(file)?).with_context(|| format!("{} is not a decision file", file.display()))?;
+    if form.schema != SCHEMA {
+        bail!("{} is not a decision file: its schema is {:?}", file.display(), form.schema);
+    }
+    reevaluate(&form, &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?)
+}
+
+/// The recorded decision next to the re-evaluated one.
+struct DecisionComparison {
+    index: u64,
+    verdict: v1::Verdict,
+    recorded: BTreeSet<String>,
+    again: BTreeSet<String>,
+    mistakes: Vec<String>,
+}
+
+fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
+    let report = verify_tlog_proof(form.proof.as_bytes(), policy, None);
+    if report.integrity() != Integrity::Verified {
+        let text = format!("the proof of the entry does not verify\n{report}");
+        return Ok(CommandOutput::new(SCHEMA, json!({ "integrity": "not verified" }), text).with_exit(exit_of(report.integrity())));
+    }
+    let compared = compare(form)?;
+    let exit = if compared.mistakes.is_empty() { Exit::Done } else { Exit::ProvenWrong };
+    let listed = |of: &BTreeSet<String>| of.iter().cloned().collect::<Vec<_>>().join(" ");
+    let mut text = rows([
+        ("entry", compared.index.to_string()),
+        ("integrity", "verified".to_owned()),
+        ("verdict", describe::verdict(compared.verdict).to_owned()),
+        ("findings", listed(&compared.recorded)),
+        ("recomputed", listed(&compared.again)),
+    ]);
+    text.push_str(if compared.mistakes.is_empty() { "the decision follows from its facts and rules\n" } else { "PROVEN WRONG\n" });
+    compared.mistakes.iter().for_each(|mistake| text.push_str(&format!("  {mistake}\n")));
+    let json = json!({
+        "index": compared.index.to_string(), "integrity": "verified", "verdict": describe::verdict(compared.verdict),
+        "recorded": compared.recorded, "again": compared.again, "mistakes": compared.mistakes,
+    });
+    Ok(CommandOutput::new(SCHEMA, json, text).with_exit(exit))
+}
+
+fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
+    let proof = TlogProof::parse(form.proof.as_bytes())?;
+    let entry = v1::Entry::decode(proof.entry.as_deref().context("the proof carries no entry")?)?;
+    let core = v1::EntryCore::decode(entry.core)?;
+    let decision = core.decision.context("the entry is not an event, so it has no decision")?;
+    let exact = hex::decode(&form.facts).context("the facts are not hex")?;
+    let rules = RuleSet::parse(&form.rules).map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
+    let mut mistakes = Vec::new();
+    if proofline_ledger::facts_digest(&exact).0.as_slice() != decision.facts_digest {
+        mistakes.push("the entry commits to other facts".to_owned());
+    }
+    if rules.digest().0.as_slice() != decision.rule_set_digest {
+        mistakes.push("the entry commits to other rules".to_owned());
+    }
+    let facts = v1::Facts::decode(exact.as_slice())?;
+    let again = rules.evaluate(&facts);
+    let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
+    let recorded: BTreeSet<String> = decision.findings.iter().filter(is_of_rules).map(|it| it.rule_id.clone()).collect();
+    // An entry with too many findings keeps the most severe ones, and a marker.
+    let has_more = decision.findings.iter().any(|finding| finding.rule_id == "built-in/more-findings");
+    let agree = if has_more { recorded.is_subset(&again) } else { recorded == again };
+    if !agree {
+        mistakes.push("these facts and rules give other findings than the entry records".to_owned());
+    }
+    if rules.denies(&facts) && decision.verdict() != v1::Verdict::Deny {
+        mistakes.push("a rule denies the event, but the entry does not".to_owned());
+    }
+    Ok(DecisionComparison { index: core.index, verdict: decision.verdict(), recorded, again, mistakes })
+}

@@ -1,0 +1,193 @@
+//! `proofline evidence export`: query results as files that can be verified offline.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process,
+};
+
+use anyhow::{Context as _, Result, bail};
+use clap::Args;
+use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, IncludePayloads, write_file};
+use proofline_proto::v1;
+use proofline_verifier::{
+    AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Policy, Report, TreeSize, verify_evidence,
+};
+use serde_json::json;
+
+use super::prove::{HeldComparison, check_free, compared};
+use crate::{
+    arguments::{KeyArguments, ScopeArguments},
+    command::{lineage, query, suggestion},
+    connection::Connection,
+    exit::{Exit, NotFoundError},
+    output::CommandOutput,
+    progress,
+};
+
+const PAGE_ENTRIES: u32 = 500;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The command verifies the file as `proofline verify` does. An existing file is replaced only with --force. \
+If no entry matches, the command writes nothing and ends with exit code 1, unless you give --empty-is-fine.
+
+Examples:
+  proofline evidence export --session run-42 --tenant acme --out run-42.evidence.zip
+  proofline evidence export --control SOC2-CC7.2 --tenant acme --from 2026-07-01T00:00:00Z --to 2026-10-01T00:00:00Z --out cc7.evidence.zip
+  proofline evidence export --window --from 1000 --to 2000 --out window.evidence.zip --consistent-with may.checkpoint")]
+pub(crate) struct EvidenceArguments {
+    #[command(flatten)]
+    pub(crate) keys: KeyArguments,
+    /// Export every entry from --from to --to
+    #[arg(long, conflicts_with = "control")]
+    pub(crate) window: bool,
+    /// Export the evidence for a control; `proofline evidence controls` lists them
+    #[arg(long, value_name = "ID")]
+    pub(crate) control: Option<String>,
+    #[command(flatten)]
+    pub(crate) reach: ScopeArguments,
+    /// File to write
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+    /// Include the payloads that the ledger keeps; the log records each read
+    #[arg(long)]
+    pub(crate) payloads: bool,
+    /// Replace an existing file
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Also write a file without entries, which proves that there are none
+    #[arg(long)]
+    pub(crate) empty_is_fine: bool,
+    /// Checkpoint that the reader has: the file then also proves that the log has only grown since
+    #[arg(long, value_name = "CHECKPOINT")]
+    pub(crate) consistent_with: Option<PathBuf>,
+}
+
+pub(crate) async fn run(arguments: EvidenceArguments, connection: &Connection) -> Result<CommandOutput> {
+    let control = arguments.control.as_deref().map(find).transpose()?;
+    let question = match &control {
+        Some(control) => query::of_control(control, &arguments.keys, &arguments.reach)?,
+        None if arguments.window => query::of_window(&arguments.reach),
+        None => query::of_keys(&arguments.keys, &arguments.reach)?,
+    };
+    let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
+    let asked = query::in_words(&question, control.as_ref());
+    let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
+    let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
+    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
+        connection.compare_newest(&checkpoint).await?;
+        return Err(nothing(&question, control.as_ref(), &arguments.reach.purpose, connection).await?.into());
+    }
+    write_file(&order.out, &bytes, order.existing).with_context(|| order.out.display().to_string())?;
+    // A file that does not verify is evidence against the ledger, so it is kept.
+    let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
+    let name = order.out.display().to_string();
+    let (report, speaking) = check(&bytes, &connection.policy_for(&checkpoint).await?, held.as_ref(), control.as_ref());
+    let checked = FileReport { file: name.clone(), report };
+    // The file and its report are output even if the checkpoint cannot be compared.
+    let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint)).await {
+        Ok(held) => (held, None),
+        Err(error) => (HeldComparison::NotCompared, Some(error)),
+    };
+    // An empty result for a control does not suggest a misspelled key.
+    let note = match &control {
+        Some(control) => format!("{speaking} of the {} entries are evidence for {}: {}\n", summary.entries, control.id, control.shows),
+        None => lineage::nothing_found(&summary).to_owned(),
+    };
+    let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
+    let json = json!({
+        "file": name,
+        "bytes": bytes.len().to_string(),
+        "asked": order.asked,
+        "summary": lineage::summary_json(&summary),
+        "report": checked.to_json(),
+        "held": held.in_json(),
+        "speaking": control.map(|_| speaking.to_string()),
+    });
+    let answer = held.end(CommandOutput::new("proofline.evidence/v1", json, text), &checked);
+    Ok(match undecided {
+        Some(error) => answer.with_error(error),
+        None if answer.exit == Exit::Done => answer.with_exit(lineage::exit_of(&summary.extent)),
+        None => answer,
+    })
+}
+
+fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
+    Ok(EvidenceRequest {
+        asked,
+        request: v1::TraceLineageRequest {
+            question: Some(question.clone()),
+            kind: v1::AccessKind::EvidenceExport.into(),
+            purpose: arguments.reach.purpose.clone(),
+            page_entries: PAGE_ENTRIES,
+        },
+        exported_unix_ns: u64::try_from(jiff::Timestamp::now().as_nanosecond())?,
+        consistent_with: None,
+        out: arguments.out.clone(),
+        payloads: if arguments.payloads { IncludePayloads::Yes } else { IncludePayloads::No },
+        existing: if arguments.force { IfExists::Replaced } else { IfExists::Kept },
+    })
+}
+
+/// Verifies a file, and counts its entries that are evidence for a control.
+fn check(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, control: Option<&Control>) -> (Report, usize) {
+    let mut speaking = 0;
+    let report = verify_evidence(file, policy, held, &mut |page| {
+        let speaks = |one: &&AnswerEntry| control.is_some_and(|control| control.takes_entry(&one.entry));
+        speaking += page.found.iter().filter(speaks).count();
+    });
+    (report, speaking)
+}
+
+/// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
+async fn exported(order: &EvidenceRequest, connection: &Connection) -> Result<(ExportReport, Vec<u8>)> {
+    check_free([&*order.out], order.existing)?;
+    let name = order.out.file_name().unwrap_or_default().to_string_lossy();
+    let beside = order.out.with_file_name(format!(".{name}.{}.new", process::id()));
+    let counter = progress::counter("entries");
+    let to_beside = EvidenceRequest { out: beside.clone(), existing: IfExists::Replaced, ..order.clone() };
+    let exported = connection.client.export_evidence(connection.policy()?, &to_beside, |entries| counter.inc(entries)).await;
+    counter.finish_and_clear();
+    let exported = exported.map_err(|error| match error {
+        EvidenceExportError::File { source, .. } => EvidenceExportError::File { path: order.out.clone(), source },
+        other => other,
+    })?;
+    let bytes = fs::read(&beside);
+    fs::remove_file(&beside).with_context(|| beside.display().to_string())?;
+    Ok((exported, bytes.with_context(|| beside.display().to_string())?))
+}
+
+/// Builds the error for an empty export, with a suggestion.
+async fn nothing(
+    question: &v1::LineageQuestion,
+    control: Option<&Control>,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<NotFoundError> {
+    let keys: Vec<_> = question.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
+    let what = match control {
+        Some(control) => format!("no entry is evidence for control {}", control.id),
+        None if keys.is_empty() => "the window has no entries".to_owned(),
+        None => format!("no entry carries {}", keys.join(" or ")),
+    };
+    let reason = suggestion::reason(question, purpose, connection).await?;
+    // An empty result for a control does not suggest a misspelled key.
+    let is_typed = control.is_none() && !keys.is_empty();
+    let reason = reason.or_else(|| is_typed.then(|| "Check the spelling and the tenant.".to_owned()));
+    let hint = reason.into_iter().chain(["To prove that there is none, add --empty-is-fine".to_owned()]).collect::<Vec<_>>().join(" ");
+    Ok(NotFoundError { what, hint })
+}
+
+fn find(id: &str) -> Result<Control> {
+    match Control::find(id) {
+        Some(control) => Ok(control),
+        None => bail!("there is no control {id:?}: `proofline evidence controls` lists them"),
+    }
+}
+
+fn read_checkpoint(path: &Path) -> Result<(Vec<u8>, TreeSize)> {
+    let note = fs::read(path).with_context(|| path.display().to_string())?;
+    let size = Checkpoint::parse_note(&note)?.size;
+    Ok((note, size))
+}

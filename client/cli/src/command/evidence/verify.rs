@@ -1,0 +1,108 @@
+//! `proofline verify`: the engine of `proofline-verify`, its checks and its exit codes.
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use proofline_client::Profile;
+use proofline_verifier::{
+    ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, VERIFY_SCHEMA, verify, verify_cose_receipt,
+};
+
+use crate::{
+    arguments::GlobalOptions,
+    connection::held_beside,
+    exit::{Exit, UsageError},
+    output::CommandOutput,
+};
+
+/// Longest file that is read.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  proofline verify run-42.session-evidence --policy ledger.policy")]
+pub(crate) struct VerifyArguments {
+    /// Evidence files of any kind
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Trust policy file [default: the profile's]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) policy: Option<PathBuf>,
+    /// Exact bytes of the entry: a COSE receipt does not contain it
+    #[arg(long, value_name = "ENTRY")]
+    pub(crate) entry: Option<PathBuf>,
+    /// Checkpoint that you kept earlier: proves that the log has only grown since
+    #[arg(long, value_name = "CHECKPOINT")]
+    pub(crate) consistent_with: Option<PathBuf>,
+    /// Consistency proof from that checkpoint to the one in the files
+    #[arg(long, value_name = "PROOF", requires = "consistent_with")]
+    pub(crate) consistency_proof: Option<PathBuf>,
+}
+
+/// Verifies every file, without network or clock.
+pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+    let policy = policy(arguments.policy.as_deref(), global)?;
+    let held = held(arguments)?;
+    let entry = arguments.entry.as_ref().map(|path| read(path).with_context(|| path.display().to_string())).transpose()?;
+    let mut reports = FileReports::default();
+    for file in &arguments.files {
+        let report = match read(file) {
+            Ok(bytes) if entry.is_some() => verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref()),
+            Ok(bytes) => verify(&bytes, &policy, held.as_ref()),
+            Err(error) => Report::unreadable(error.to_string()),
+        };
+        reports.add(file.to_string_lossy().into_owned(), report);
+    }
+    let exit = exit_of(reports.integrity());
+    Ok(CommandOutput::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).with_exit(exit))
+}
+
+/// Reads the given trust policy, else the profile's with the planned log changes followed under that profile.
+pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Policy> {
+    let path = policy_path(given, global)?;
+    let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
+    crate::connection::warn_of(&policy);
+    match (given, &global.profile) {
+        (None, Some(profile)) => Ok(held_beside(profile, global).remembered(&policy)?),
+        _ => Ok(policy),
+    }
+}
+
+fn policy_path(given: Option<&Path>, global: &GlobalOptions) -> Result<PathBuf> {
+    match (given, &global.profile) {
+        (Some(policy), _) => Ok(policy.to_owned()),
+        (None, Some(profile)) => Ok(Profile::load(profile)?.policy),
+        (None, None) => Err(UsageError("no trust policy: give --policy FILE, or a profile").into()),
+    }
+}
+
+fn held(arguments: &VerifyArguments) -> Result<Option<HeldCheckpoint>> {
+    let Some(path) = &arguments.consistent_with else { return Ok(None) };
+    let checkpoint = read(path).with_context(|| path.display().to_string())?;
+    let proof = match &arguments.consistency_proof {
+        Some(path) => {
+            let text = read(path).with_context(|| path.display().to_string())?;
+            Some(ConsistencyProof::parse(&text).with_context(|| path.display().to_string())?)
+        }
+        None => None,
+    };
+    Ok(Some(HeldCheckpoint { checkpoint, proof }))
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+}
+
+pub(crate) fn exit_of(integrity: Integrity) -> Exit {
+    match integrity {
+        Integrity::Verified => Exit::Done,
+        Integrity::ProvenWrong => Exit::ProvenWrong,
+        Integrity::Undecided => Exit::Undecided,
+    }
+}

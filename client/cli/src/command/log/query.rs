@@ -1,0 +1,36 @@
+//! `proofline log query`: a lineage query that stays at its start keys.
+
+use clap::Args;
+
+use crate::{
+    arguments::{DirectionName, FilterArguments, KeyArguments, ScopeArguments, WindowArguments},
+    command::lineage::{LineFormat, LineageArguments},
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Lists every entry that has one of the keys. The command verifies the result against the trust policy of the profile, and the log records \
+the query. Exit code 4: the result was cut short, or its completeness cannot be proven. `proofline lineage` also follows the keys to others.
+
+Examples:
+  proofline log query --agent billing-01 --tenant acme
+  proofline log query --resource crm://customers/7 --tenant acme
+  proofline log query --agent billing-01 --tenant acme --verdict deny --from 2026-11-01T00:00:00Z --format csv > denied.csv")]
+pub(crate) struct QueryArguments {
+    #[command(flatten)]
+    keys: KeyArguments,
+    #[command(flatten)]
+    window: WindowArguments,
+    #[command(flatten)]
+    filter: FilterArguments,
+    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework (OCSF), or CSV
+    #[arg(long, value_enum)]
+    format: Option<LineFormat>,
+}
+
+impl From<QueryArguments> for LineageArguments {
+    fn from(QueryArguments { keys, window: WindowArguments { from, to, purpose }, filter, format }: QueryArguments) -> Self {
+        let reach = ScopeArguments { direction: DirectionName::Both, depth: 0, kind: Vec::new(), from, to, purpose };
+        Self { keys, reach, filter, format }
+    }
+}

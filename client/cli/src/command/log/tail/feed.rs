@@ -1,0 +1,173 @@
+//! `proofline tail --out`: from one trusted checkpoint to the next.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use indicatif::ProgressBar;
+use proofline_client::{HeldError, ProvenReader, Reason};
+use proofline_proto::logs;
+use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
+use serde_json::json;
+
+use super::{
+    arguments::{FileFormat, TailArguments},
+    files::{RotatingFiles, Rotation},
+};
+use crate::{
+    arguments::OutputFormat,
+    connection::Connection,
+    describe::{DecodedEntry, ENTRY_SCHEMA},
+    exit::{self, Exit, UsageError},
+    ocsf::export::OcsfEntry,
+    output::{CommandOutput, facts, in_one_line, merged},
+    progress,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A partitioned node has no new entries and reports no error, so poll the others too.
+const POLL_ALL_INTERVAL: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+const ELSEWHERE: &str = "check --from, and that the files are from this ledger";
+
+struct FileExporter<'a> {
+    connection: &'a Connection,
+    directory: &'a Path,
+    files: RotatingFiles,
+    next: u64,
+    progress: ProgressBar,
+}
+
+pub(super) async fn run(
+    directory: &Path,
+    arguments: &TailArguments,
+    connection: &Connection,
+    output: OutputFormat,
+) -> Result<CommandOutput> {
+    let wanted = &arguments.files;
+    let format = wanted.format.unwrap_or(if output == OutputFormat::Json { FileFormat::Json } else { FileFormat::Ocsf });
+    let rotation = Rotation { bytes: wanted.file_size, keep: wanted.keep.map_or(usize::MAX, |files| files as usize) };
+    let files = RotatingFiles::open(directory, format, rotation).with_context(|| directory.display().to_string())?;
+    if wanted.format.is_some_and(|it| it != files.format) {
+        return Err(UsageError("the directory has files in the other format: leave out --format, or use another directory").into());
+    }
+    let next = files.resumes_at().or(arguments.from).unwrap_or(0);
+    anstream::eprintln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
+    let mut feed = FileExporter { connection, directory, files, next, progress: progress::counter("entries") };
+    feed.select_newest_node().await?;
+    let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
+    let (written, next) = (feed.progress.position().to_string(), feed.next.to_string());
+    feed.progress.finish_and_clear();
+    ended?;
+    let json = json!({ "written": written, "next_index": next });
+    Ok(CommandOutput::new("proofline.tail-files/v1", json, facts([("entries written", written), ("next entry", next)])))
+}
+
+impl FileExporter<'_> {
+    async fn follow(&mut self) -> Result<()> {
+        let (mut asked_all, mut warned) = (Instant::now(), None::<(Instant, &str)>);
+        loop {
+            let before = self.next;
+            match self.advance().await {
+                Ok(()) => (),
+                Err(error) if !is_transient(&error) => return Err(error),
+                Err(error) => {
+                    let kind = Exit::of(&error).name();
+                    if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARNING_INTERVAL) {
+                        warned = Some((Instant::now(), kind));
+                        let hint = exit::hint(&error).map(|hint| format!(" ({hint})")).unwrap_or_default();
+                        self.print(&format!("waiting at entry {}: {}{hint}", self.next, in_one_line(&error)));
+                    }
+                }
+            }
+            if self.next != before {
+                asked_all = Instant::now();
+            } else if asked_all.elapsed() > POLL_ALL_INTERVAL {
+                self.select_newest_node().await?;
+                asked_all = Instant::now();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn print(&self, text: &str) {
+        self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
+    }
+
+    /// Switches to the node with the newest trusted checkpoint.
+    async fn select_newest_node(&self) -> Result<()> {
+        let short = self.connection.with_short_timeout();
+        let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
+        let nodes = (0..short.client.links().len()).filter_map(|place| short.client.pinned(place));
+        let ask = async |node: proofline_client::Client| Some((node.with_retry(retry).checkpoint().await.ok()?, node));
+        let mut notes: Vec<_> = futures::future::join_all(nodes.map(ask)).await.into_iter().flatten().collect();
+        notes.retain(|(note, _)| logs::note_size(note) > Some(self.next));
+        notes.sort_by_key(|(note, _)| logs::note_size(note));
+        for (note, node) in notes {
+            match short.compare(&note).await {
+                // Clones of a client share the choice of a node.
+                Ok(()) => drop(short.client.clone().asking_first(node.link().endpoint())),
+                Err(error) if is_transient(&error) => (),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes everything up to the newest checkpoint. The trust policy, not a node, determines where an earlier log ends.
+    async fn advance(&mut self) -> Result<()> {
+        let newest = self.connection.checked_checkpoint().await?.checkpoint;
+        ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
+        for log in logs::log_of(self.next)..newest.log() {
+            let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
+            let ended = ended
+                .with_context(|| format!("the trust policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+            let ends_at = ended.last().size;
+            ensure!(
+                self.next <= ends_at.0 || ended.end().is_loss(),
+                "log {log} ends at entry {ends_at}, before entry {}: {ELSEWHERE}",
+                self.next
+            );
+            self.write_until(ended.last()).await?;
+            ended.end().lost_in_words().iter().for_each(|lost| self.print(lost));
+            self.next = logs::first(log + 1);
+        }
+        self.write_until(&newest.to_checkpoint()).await
+    }
+
+    async fn write_until(&mut self, trusted: &Checkpoint) -> Result<()> {
+        let mut reader = ProvenReader::new(&self.connection.client, EntryIndex(self.next), trusted.clone());
+        let place = || self.directory.display().to_string();
+        while self.next < trusted.size.0 {
+            let run =
+                reader.next().await?.with_context(|| format!("the nodes end the log at entry {}, before its checkpoint", self.next))?;
+            for exact in &run.entries {
+                let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
+                let entry = entry.with_context(|| format!("this release cannot read entry {}: upgrade it", self.next))?;
+                let exported = OcsfEntry { entry: &entry, leaf: LogHash::leaf(exact), origin: trusted.origin.as_str() };
+                let documents = match self.files.format {
+                    FileFormat::Ocsf => exported.events(),
+                    FileFormat::Json => {
+                        vec![merged(merged(json!({ "schema": ENTRY_SCHEMA }), exported.stamp(0)), DecodedEntry::new(exact)?.json()?)]
+                    }
+                };
+                let lines: Vec<_> = documents.iter().map(|it| format!("{}\n", escape_json(&it.to_string()))).collect();
+                let is_new = self.files.write(self.next, &exported.leaf.to_string(), &lines).with_context(place)?;
+                self.progress.inc(is_new.into());
+                self.next += 1;
+            }
+            self.files.sync().with_context(place)?;
+        }
+        Ok(())
+    }
+}
+
+/// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get updated. Proven misbehaviour is permanent.
+fn is_transient(error: &anyhow::Error) -> bool {
+    matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
+        || exit::call_error(error)
+            .is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))
+        || matches!(error.downcast_ref(), Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. })))
+}
