@@ -6,7 +6,6 @@ mod fleet;
 mod learners;
 mod observer;
 mod process;
-mod replacement;
 
 pub use clock::{Clock, ClockError};
 pub use disk::{Disk, DiskError, PowerLoss};

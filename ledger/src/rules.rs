@@ -7,6 +7,7 @@
 mod annotations;
 mod attributes;
 mod check;
+mod fault;
 mod guard;
 mod statement;
 
@@ -19,7 +20,7 @@ use proofline_proto::v1;
 pub use annotations::{Consequence, Mode, Rule};
 pub(crate) use attributes::SCHEMA;
 use attributes::{ATTRIBUTES, Attribute};
-pub use check::{RuleFault, RuleProblem};
+pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 
 use crate::act::ACTIONS;

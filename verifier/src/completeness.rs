@@ -19,7 +19,7 @@ mod span;
 mod walk;
 mod window;
 
-pub use answer::{AnswerEntry, AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
+pub use answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
 pub use batch_parts::BatchPartError;
 pub(crate) use batch_parts::{batch_id_of_event, batch_id_of_statement, check_unsigned};
 pub use entry_keys::EntryKeys;
@@ -27,7 +27,7 @@ pub use fault::{AnswerError, AnswerFault};
 pub use key::{EntryKey, KEY_ENTRY_CONTEXT, KeyHash, MAP_KEY_CONTEXT, dimension_name};
 pub use key_range::RangeError;
 pub use map::{MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError};
-pub use page_entries::{CommitmentError, PageEntryError};
+pub use page_entries::{AnswerEntry, CommitmentError, PageEntryError};
 pub use query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX};
 pub use segment::LogSegment;
 pub use set_proof::{SetProofError, fold_set};

@@ -5,6 +5,7 @@
 //! one open operation, and sends nothing more after an indefinite result. Checking is left to [`checks`](crate::checks).
 
 mod fault;
+mod header;
 mod line;
 mod operation;
 mod reader;
@@ -12,9 +13,10 @@ mod recorder;
 mod value;
 
 pub use fault::{Fault, FaultEvidence, FaultId, FaultRecord, Installed, Mark, TimedMark};
+pub use header::RunHeader;
 pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 pub use reader::{History, HistoryError};
-pub use recorder::{Actor, DetachedOperation, OpenFault, OpenOperation, Recorder, RunHeader, WriteStats};
+pub use recorder::{Actor, DetachedOperation, OpenFault, OpenOperation, Recorder, WriteStats};
 pub use value::{
     BatchId, CheckpointSeen, Digest, EventId, EventSent, LaneHead, LaneId, Moment, NodeId, Nonce, OperationId, Process, Receipt, Ruling,
     Run, Way,

@@ -2,6 +2,7 @@
 
 mod logs;
 mod preparation;
+pub(crate) mod replacement;
 
 use std::{
     fs,
@@ -17,7 +18,7 @@ use proofline_verifier::Policy;
 use tokio::time::Instant;
 
 pub use self::preparation::{FleetPlan, WallClocks};
-use super::{Clock, Disk, NodeProcess, Place, replacement::Replacement};
+use super::{Clock, Disk, NodeProcess, Place, fleet::replacement::Replacement};
 use crate::{
     history::{Mark, NodeId, Recorder},
     network::Namespace,

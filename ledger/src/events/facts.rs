@@ -4,6 +4,7 @@
 //! digest is in the entry, so anyone with the facts can reproduce the decision.
 
 mod accesses;
+mod ancestors;
 mod authority;
 pub(crate) mod calls;
 mod session;
@@ -12,8 +13,9 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::event::Body;
 
+use ancestors::Ancestor;
 use calls::{FirstReport, IntentRecord};
-use session::{Ancestor, SessionState};
+use session::SessionState;
 
 use crate::act::{self, EventSummary};
 use crate::entry::damaged;

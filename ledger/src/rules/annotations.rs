@@ -3,7 +3,7 @@
 use cedar_policy::Policy;
 use proofline_proto::v1;
 
-use super::check::RuleFault;
+use super::fault::RuleFault;
 
 /// The consequence of a match, mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 //! Splits a text into statements without parsing it, to reject input that would need unbounded stack.
 
-use super::check::{RuleFault, RuleProblem, place};
+use super::fault::{RuleFault, RuleProblem, line_and_column};
 use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX};
 
 /// One statement, by its bytes.
@@ -26,7 +26,7 @@ impl Statement {
         } else {
             return None;
         };
-        let (line, column) = place(text, self.start);
+        let (line, column) = line_and_column(text, self.start);
         Some(RuleProblem { line, column, rule: String::new(), fault })
     }
 }

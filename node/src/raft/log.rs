@@ -34,7 +34,12 @@ use self::{
     records::RecordDb,
     writer::{LogBounds, RaftLogWriter},
 };
-pub use self::{error::RaftLogError, extent::LogExtent, record::RecordDamage, unsynced::UnsyncedIndex, writer::FlushState};
+pub use self::{
+    error::{RaftLogError, RecordDamage},
+    extent::LogExtent,
+    unsynced::UnsyncedIndex,
+    writer::FlushState,
+};
 use crate::{failure::FailureReporter, raft::types::TypeConfig, storage::data_dir::DataDir};
 
 /// Payload bytes that one append to a follower carries at most, unless a single entry is larger.

@@ -7,6 +7,7 @@ mod applier;
 mod compaction;
 mod config;
 mod history;
+mod position;
 mod prepare;
 mod progress;
 mod recovery;
@@ -20,7 +21,8 @@ pub use self::{
     compaction::compact_log,
     config::{ElectionSlice, SnapshotEntries, raft_config},
     history::StateHistory,
-    progress::{ApplyFeed, LogIndex, Progress, StateAt},
+    position::{LogIndex, StateAt},
+    progress::{ApplyFeed, Progress},
     recovery::{RecoveryError, recover},
     state_machine::{SnapshotBuilder, StateMachine},
 };

@@ -14,8 +14,12 @@ mod reachability;
 mod transfer;
 mod validation;
 
-use openraft::error::{Fatal, RaftError};
+use openraft::{
+    AnyError,
+    error::{Fatal, NetworkError, RaftError, Unreachable},
+};
 use thiserror::Error;
+use tonic::Status;
 
 pub(crate) use self::reachability::root_cause;
 pub use self::{
@@ -59,4 +63,14 @@ impl From<RaftError<u64>> for PeerError {
             RaftError::APIError(never) => match never {},
         }
     }
+}
+
+/// The node did not respond, or returned an error. Raft retries after a backoff.
+fn unreachable(status: &Status) -> Unreachable {
+    Unreachable::from(AnyError::error(status))
+}
+
+/// A message that this build does not understand, or cannot write.
+fn unusable(error: &PeerError) -> NetworkError {
+    NetworkError::new(error)
 }

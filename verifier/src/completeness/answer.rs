@@ -9,7 +9,7 @@ use super::entry_keys::EntryKeys;
 use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::key_range::{ListRange, OpenList};
-use super::page_entries::{Commitment, CommitmentError, PageEntryError, limit};
+use super::page_entries::{AnswerEntry, Commitment, CommitmentError, PageEntryError, limit};
 use super::query::{LineageQuery, LineageQueryError};
 use super::set_proof::{SetProofError, fold_set};
 use super::walk::{LineageEdge, LineageNode, Walk, WalkError};
@@ -29,15 +29,6 @@ pub struct AnswerVerifier {
     pages: u64,
     has_ended: bool,
     answer: Option<AnswerState>,
-}
-
-/// An entry that belongs to an answer.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AnswerEntry {
-    /// The parsed entry.
-    pub entry: LogEntry,
-    /// Its leaf in the log tree.
-    pub leaf: LogHash,
 }
 
 /// A verified page's contribution to the answer.

@@ -8,6 +8,7 @@ use super::map::{MapError, exactly};
 use super::query::LineageQuery;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
+use crate::hash::LogHash;
 use crate::report::{Outcome, Refusal};
 
 /// A page has missing, repeated or extraneous entries.
@@ -102,4 +103,13 @@ pub(super) fn limit(commitment: Option<&Commitment>, question: &LineageQuery, ch
         Some(commitment) if !question.starts.is_empty() => commitment.size.0,
         Some(_) | None => checkpoint.0,
     }
+}
+
+/// An entry that belongs to an answer.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AnswerEntry {
+    /// The parsed entry.
+    pub entry: LogEntry,
+    /// Its leaf in the log tree.
+    pub leaf: LogHash,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proofline_proto::logs;
 use thiserror::Error;
 
-use super::answer::AnswerEntry;
+use super::page_entries::AnswerEntry;
 use super::query::LineageQuery;
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};

@@ -1,8 +1,6 @@
 //! Parses documents into spans: OTLP as JSON or protobuf in any wrapper, Jaeger's format, and spans as SDKs print them.
 
-mod dump;
 mod ids;
-mod jaeger;
 mod json;
 mod protobuf;
 

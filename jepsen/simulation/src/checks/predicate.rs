@@ -1,9 +1,7 @@
 use std::fmt;
 
-use super::{Judgement, RunIndex, availability, checkpoints, containment, corruption, order, reads, safety, sessions, streams};
-
 macro_rules! predicates {
-    ($($(#[$doc:meta])* $name:ident = $label:literal, $words:literal, $check:path;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $label:literal, $words:literal;)*) => {
         /// What must be true of a run.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Predicate {
@@ -25,55 +23,51 @@ macro_rules! predicates {
             pub const fn words(self) -> &'static str {
                 match self { $(Self::$name => $words,)* }
             }
-
-            pub(super) fn check(self, reading: &RunIndex<'_>) -> Judgement {
-                match self { $(Self::$name => $check(reading),)* }
-            }
         }
     };
 }
 
 predicates! {
     /// P1
-    Agreement = "P1 agreement", "all nodes have the same log and state, and the state is that of the log", safety::agreement;
+    Agreement = "P1 agreement", "all nodes have the same log and state, and the state is that of the log";
     /// P2
-    NothingLost = "P2 nothing lost", "everything acknowledged is in the log at its index, as it was sent", safety::nothing_lost;
+    NothingLost = "P2 nothing lost", "everything acknowledged is in the log at its index, as it was sent";
     /// P3
-    NothingInvented = "P3 nothing invented", "everything in the log was sent before anybody saw it, and nothing refused is there", safety::nothing_invented;
+    NothingInvented = "P3 nothing invented", "everything in the log was sent before anybody saw it, and nothing refused is there";
     /// P4
-    AtMostOnce = "P4 at most once", "nothing is in the log twice, and every answer to the same request is the same", safety::at_most_once;
+    AtMostOnce = "P4 at most once", "nothing is in the log twice, and every answer to the same request is the same";
     /// P5
-    RealTime = "P5 real-time order", "what began after an acknowledgement comes after it in the log", order::real_time;
+    RealTime = "P5 real-time order", "what began after an acknowledgement comes after it in the log";
     /// P6
-    SessionOrder = "P6 session order", "sessions and lanes have no gap, and their trees are those of their entries", sessions::session_order;
+    SessionOrder = "P6 session order", "sessions and lanes have no gap, and their trees are those of their entries";
     /// P7
-    Linearizable = "P7 linearizable reads", "an opening of a lane reports every batch before it, and none after it", order::linearizable;
+    Linearizable = "P7 linearizable reads", "an opening of a lane reports every batch before it, and none after it";
     /// P8
-    Reads = "P8 reads", "what was read is a part of the log, and no node goes back on what it said", reads::reads;
+    Reads = "P8 reads", "what was read is a part of the log, and no node goes back on what it said";
     /// P9
-    Streams = "P9 streams", "who follows gets everything once, in order", streams::streams;
+    Streams = "P9 streams", "who follows gets everything once, in order";
     /// P10
-    CheckpointTruth = "P10 checkpoint truth", "every checkpoint is signed and is the root of the log", checkpoints::truth;
+    CheckpointTruth = "P10 checkpoint truth", "every checkpoint is signed and is the root of the log";
     /// P11
-    NoEquivocation = "P11 no equivocation", "no two checkpoints contradict each other, and proofs show it", checkpoints::no_equivocation;
+    NoEquivocation = "P11 no equivocation", "no two checkpoints contradict each other, and proofs show it";
     /// P12
-    CheckpointProgress = "P12 checkpoint progress", "checkpoints grow, and soon cover what was acknowledged", checkpoints::progress;
+    CheckpointProgress = "P12 checkpoint progress", "checkpoints grow, and soon cover what was acknowledged";
     /// P13
-    ProofsHold = "P13 proofs", "every proof verifies, and no altered one does", checkpoints::proofs;
+    ProofsHold = "P13 proofs", "every proof verifies, and no altered one does";
     /// P14
-    Containment = "P14 containment", "nothing below what was revoked is allowed, and verdicts can be recomputed", containment::containment;
+    Containment = "P14 containment", "nothing below what was revoked is allowed, and verdicts can be recomputed";
     /// P15
-    Durable = "P15 durability", "P2 and P14 hold though disks lost what was not synced", corruption::durable;
+    Durable = "P15 durability", "P2 and P14 hold though disks lost what was not synced";
     /// P16
-    Corruption = "P16 corruption", "damage is noticed or does no harm", corruption::corruption;
+    Corruption = "P16 corruption", "damage is noticed or does no harm";
     /// P17
-    Recovery = "P17 recovery", "soon after everything is healed every node has caught up, and in the end all have the same state", availability::recovery;
+    Recovery = "P17 recovery", "soon after everything is healed every node has caught up, and in the end all have the same state";
     /// P18
-    Liveness = "P18 liveness", "a stable majority takes writes", availability::liveness;
+    Liveness = "P18 liveness", "a stable majority takes writes";
     /// P19
-    Overload = "P19 overload", "memory stays bounded", availability::overload;
+    Overload = "P19 overload", "memory stays bounded";
     /// P20
-    NotVacuous = "P20 not vacuous", "what was scheduled was seen to happen", availability::not_vacuous;
+    NotVacuous = "P20 not vacuous", "what was scheduled was seen to happen";
 }
 
 impl fmt::Display for Predicate {

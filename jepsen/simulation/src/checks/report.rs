@@ -5,7 +5,10 @@ use std::{
     thread,
 };
 
-use super::{Judgement, Predicate, RecordedRun, RunIndex};
+use super::{
+    Judgement, Predicate, RecordedRun, RunIndex, availability, checkpoints, containment, corruption, order, reads, safety, sessions,
+    streams,
+};
 
 /// The results of all predicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,4 +89,39 @@ pub fn judge_read(reading: &RunIndex<'_>) -> CheckReport {
 #[must_use]
 pub fn judge_one(case: &RecordedRun, predicate: Predicate) -> Judgement {
     RunIndex::of(case).judged(predicate).clone()
+}
+
+impl RunIndex<'_> {
+    /// Returns the result of a predicate, which is computed once and cached.
+    pub(super) fn judged(&self, predicate: Predicate) -> &Judgement {
+        static NONE: Judgement = Judgement::Unknown(Vec::new());
+        let place = Predicate::ALL.iter().position(|it| *it == predicate);
+        let slot = place.and_then(|place| self.judged.get(place));
+        slot.map_or(&NONE, |slot| slot.get_or_init(|| check(predicate, self)))
+    }
+}
+
+fn check(predicate: Predicate, run: &RunIndex<'_>) -> Judgement {
+    match predicate {
+        Predicate::Agreement => safety::agreement(run),
+        Predicate::NothingLost => safety::nothing_lost(run),
+        Predicate::NothingInvented => safety::nothing_invented(run),
+        Predicate::AtMostOnce => safety::at_most_once(run),
+        Predicate::RealTime => order::real_time(run),
+        Predicate::SessionOrder => sessions::session_order(run),
+        Predicate::Linearizable => order::linearizable(run),
+        Predicate::Reads => reads::reads(run),
+        Predicate::Streams => streams::streams(run),
+        Predicate::CheckpointTruth => checkpoints::truth(run),
+        Predicate::NoEquivocation => checkpoints::no_equivocation(run),
+        Predicate::CheckpointProgress => checkpoints::progress(run),
+        Predicate::ProofsHold => checkpoints::proofs(run),
+        Predicate::Containment => containment::containment(run),
+        Predicate::Durable => corruption::durable(run),
+        Predicate::Corruption => corruption::corruption(run),
+        Predicate::Recovery => availability::recovery(run),
+        Predicate::Liveness => availability::liveness(run),
+        Predicate::Overload => availability::overload(run),
+        Predicate::NotVacuous => availability::not_vacuous(run),
+    }
 }

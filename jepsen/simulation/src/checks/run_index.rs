@@ -104,7 +104,7 @@ pub struct RunIndex<'a> {
     pub(crate) equivocations: HashMap<(&'a LaneId, u64), Vec<&'a Operation>>,
     restarts: HashMap<NodeId, Vec<Moment>>,
     tree: OnceLock<MerkleTree>,
-    judged: [OnceLock<Judgement>; Predicate::ALL.len()],
+    pub(super) judged: [OnceLock<Judgement>; Predicate::ALL.len()],
     /// By how many entries were replayed.
     replayed: OnceLock<BTreeMap<usize, ReplayResult>>,
 }
@@ -261,14 +261,6 @@ impl<'a> RunIndex<'a> {
     /// Returns the root over the first entries of the log; none when it has fewer.
     pub(crate) fn root(&self, size: u64) -> Option<Digest> {
         self.tree.get_or_init(|| MerkleTree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))).root(size)
-    }
-
-    /// Returns the result of a predicate, which is computed once and cached.
-    pub(super) fn judged(&self, predicate: Predicate) -> &Judgement {
-        static NONE: Judgement = Judgement::Unknown(Vec::new());
-        let place = Predicate::ALL.iter().position(|it| *it == predicate);
-        let slot = place.and_then(|place| self.judged.get(place));
-        slot.map_or(&NONE, |slot| slot.get_or_init(|| predicate.check(self)))
     }
 
     /// Runs the ledger's replay over the log and returns the digest of the state that it leads to, or where it stopped and why.

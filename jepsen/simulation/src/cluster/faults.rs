@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use super::{
     SimulatedFault as Fault,
-    node::{crash, start},
+    node::start,
+    world::crash,
     world::{SimulationWorld, open},
 };
 use crate::random::Random;

@@ -18,8 +18,7 @@ use tokio::sync::watch;
 use super::{
     SimulatedBug,
     disk::{LogWrite, SimulatedDisk},
-    node::crash,
-    world::{Incarnation, SimulationWorld, open},
+    world::{Incarnation, SimulationWorld, crash, open},
 };
 
 /// Entries of one append to a follower at most: few, so that followers catch up in several steps.

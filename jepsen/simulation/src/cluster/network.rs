@@ -11,23 +11,23 @@ use openraft::{
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
+use proofline_ledger::PreparedItem;
 use proofline_node::{
     raft::{
         elections::{LeaderLiveness, PreVoteClient},
-        inbox::{SubmissionError, SubmissionResult},
+        inbox::{AdmissionError, Submission, SubmissionError, SubmissionResult, SubmissionTicket},
         replica::{Member, Raft, TypeConfig},
         transport::{self, PeerError, convert},
     },
     storage::state::SnapshotFiles,
 };
-use proofline_proto::peer as messages;
+use proofline_proto::peer::{self as messages, Item, item};
 use prost::Message as _;
 use tokio::sync::oneshot;
 
 use super::{
     SimulatedBug,
     disk::StoredState,
-    node::admit,
     world::{Incarnation, ORIGIN, RunningNode, SimulationWorld},
 };
 
@@ -295,4 +295,16 @@ pub(super) fn proposed(reply: Option<RpcResponse>) -> SubmissionResult {
         Some(RpcResponse::Proposed(answer)) => answer,
         _ => Err(SubmissionError::FateUnknown),
     }
+}
+
+/// Parses an item, checks its signature, and lets it into the inbox.
+pub(super) fn admit(node: &RunningNode, item: item::Item) -> Result<SubmissionTicket, SubmissionError> {
+    let goes_first = matches!(item, item::Item::Command(_) | item::Item::Genesis(_));
+    let prepared = PreparedItem::new(Item { item: Some(item.clone()) }, ORIGIN);
+    let submission = Submission::new(Item { item: Some(item) }, prepared);
+    let admitted = if goes_first { node.inbox.admit_command(submission) } else { node.inbox.admit(submission) };
+    admitted.map_err(|refused| match refused {
+        AdmissionError::Full => SubmissionError::NotLeader,
+        AdmissionError::ShuttingDown => SubmissionError::ShuttingDown,
+    })
 }

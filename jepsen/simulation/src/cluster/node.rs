@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     journal::SimulatedJournal,
     machine::SimulatedMachine,
-    network::{LinkFactory, RpcRequest, SimulatedPreVoteClient, call, proposed},
-    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld, open},
+    network::{LinkFactory, RpcRequest, SimulatedPreVoteClient, admit, call, proposed},
+    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld, crash, open},
 };
 use crate::{
     history::{Mark, NodeId},
@@ -31,8 +31,6 @@ use crate::{
 /// As the nodes wait for an election, and for what the leader acknowledged.
 const LEADER_WITHIN: Duration = Duration::from_secs(3);
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
-/// How long the tasks of a dead life are waited for.
-const STOPPED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Starts a node from its disk. Returns whether it runs.
 pub(super) async fn start(world: &Arc<SimulationWorld>, node: u64) -> bool {
@@ -170,41 +168,6 @@ async fn observe(world: Arc<SimulationWorld>, raft: Raft, life: Incarnation) {
             return;
         }
     }
-}
-
-/// Ends a node between two instructions. What it had not synced is there or not, as the lot decides.
-pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
-    let Some(running) = world.shared().running.remove(&node) else { return };
-    running.life.end();
-    running.stall.send_replace(false);
-    running.shutdown.cancel();
-    let lost = {
-        let disk = world.disk(node);
-        let mut shared = world.shared();
-        let lost = open(&disk).crash(&mut shared.disks_rng);
-        shared.counts.crashes += 1;
-        shared.counts.lost_writes += lost as u64;
-        lost
-    };
-    world.note(&format!("node {node} crashes, {lost} writes are lost"));
-    world.mark(Mark::Ended { node: NodeId(node), code: None });
-    tokio::spawn(async move {
-        let stopped = tokio::time::timeout(STOPPED_WITHIN, running.raft.shutdown()).await;
-        // Nothing of a dead life reaches anybody; whether its tasks have ended only costs memory.
-        drop(stopped);
-    });
-}
-
-/// Parses an item, checks its signature, and lets it into the inbox.
-pub(super) fn admit(node: &RunningNode, item: item::Item) -> Result<SubmissionTicket, SubmissionError> {
-    let goes_first = matches!(item, item::Item::Command(_) | item::Item::Genesis(_));
-    let prepared = PreparedItem::new(Item { item: Some(item.clone()) }, ORIGIN);
-    let submission = Submission::new(Item { item: Some(item) }, prepared);
-    let admitted = if goes_first { node.inbox.admit_command(submission) } else { node.inbox.admit(submission) };
-    admitted.map_err(|refused| match refused {
-        AdmissionError::Full => SubmissionError::NotLeader,
-        AdmissionError::ShuttingDown => SubmissionError::ShuttingDown,
-    })
 }
 
 /// Submits an item as a node does it for a client: here when it leads, else at the leader; the answer comes once this node has

@@ -18,7 +18,7 @@ use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{
     client::{ask, read},
-    node::admit,
+    network::admit,
     world::{EPOCH_NS, ORIGIN, SimulationWorld, TENANT, open},
 };
 use crate::{

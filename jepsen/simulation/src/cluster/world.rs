@@ -261,3 +261,29 @@ impl SimulationWorld {
 pub(super) fn open(disk: &Mutex<SimulatedDisk>) -> MutexGuard<'_, SimulatedDisk> {
     disk.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// How long the tasks of a dead life are waited for.
+const STOPPED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Ends a node between two instructions. What it had not synced is there or not, as the lot decides.
+pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
+    let Some(running) = world.shared().running.remove(&node) else { return };
+    running.life.end();
+    running.stall.send_replace(false);
+    running.shutdown.cancel();
+    let lost = {
+        let disk = world.disk(node);
+        let mut shared = world.shared();
+        let lost = open(&disk).crash(&mut shared.disks_rng);
+        shared.counts.crashes += 1;
+        shared.counts.lost_writes += lost as u64;
+        lost
+    };
+    world.note(&format!("node {node} crashes, {lost} writes are lost"));
+    world.mark(Mark::Ended { node: NodeId(node), code: None });
+    tokio::spawn(async move {
+        let stopped = tokio::time::timeout(STOPPED_WITHIN, running.raft.shutdown()).await;
+        // Nothing of a dead life reaches anybody; whether its tasks have ended only costs memory.
+        drop(stopped);
+    });
+}

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     fault::{Fault, FaultEvidence, FaultId, Installed, Mark},
+    header::RunHeader,
     operation::{Action, Observed, Outcome},
-    recorder::RunHeader,
     value::{Moment, NodeId, OperationId, Process},
 };
 

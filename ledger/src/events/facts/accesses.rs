@@ -3,9 +3,10 @@
 use proofline_proto::v1;
 use v1::event::Body;
 
-use super::{Ancestor, SECOND_NS, SessionState, add};
+use super::ancestors::spread;
+use super::{SECOND_NS, SessionState, add};
 use crate::act::{self, EventSummary};
-use crate::fact_rows::{AgentCounts, CredentialRow, MemoryRow, SessionCounts, ToolRow, TrackedRow};
+use crate::fact_rows::{AgentCounts, CredentialRow, MemoryRow, ToolRow, TrackedRow};
 use crate::hash::Member;
 use crate::ids::UnixNanos;
 use crate::key;
@@ -75,7 +76,7 @@ impl<S: Store> AccessTracker<'_, '_, '_, S> {
             return Ok(InsertOutcome::Known);
         }
         let counts = &mut session.counts.now;
-        let (own, reach) = counts.of(set);
+        let (own, reach) = counts.counters(set);
         if *reach >= SESSION_SET_MAX || self.budget == 0 {
             counts.overflow = true;
             return Ok(InsertOutcome::Full);
@@ -268,58 +269,4 @@ impl<S: Store> AccessTracker<'_, '_, '_, S> {
         let is_shown = self.event.attribution.as_ref().is_some_and(|attribution| attribution.credential.is_some());
         facts.scopes_widened = is_shown && spawned.inherited_scopes.iter().chain(given).any(|scope| !own.contains(scope));
     }
-}
-
-impl SessionCounts {
-    /// Returns a set's counters: for the session alone, and including its descendants.
-    fn of(&mut self, set: Set) -> (&mut u64, &mut u64) {
-        if set == Set::SessionResources {
-            (&mut self.resources, &mut self.reach_resources)
-        } else {
-            (&mut self.systems, &mut self.reach_systems)
-        }
-    }
-}
-
-/// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it. Returns the remaining budget; `None` if
-/// it ran out.
-fn spread<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    set: Set,
-    member: Member,
-    above: &[Ancestor],
-    mut budget: usize,
-) -> Result<Option<usize>, StoreFault> {
-    for session in above.iter().take_while(|it| it.is_vouched) {
-        if sets::touched(writes, set, &session.key, member)?.is_some() {
-            break;
-        }
-        if budget == 0 {
-            return Ok(None);
-        }
-        budget -= 1;
-        let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
-        let (_, reach) = counts.now.of(set);
-        if *reach >= SESSION_SET_MAX {
-            counts.now.overflow = true;
-        } else {
-            *reach = add(*reach, 1);
-            sets::touch(writes, set, &session.key, member, AccessScope::Below);
-        }
-        counts.write(writes);
-    }
-    Ok(Some(budget))
-}
-
-/// When a session starts after its descendants, propagates their accesses to its ancestors.
-pub(super) fn reach_from_below<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], above: &[Ancestor]) -> Result<(), StoreFault> {
-    if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
-        return Ok(());
-    }
-    for set in [Set::SessionResources, Set::SessionSystems] {
-        for member in sets::members(writes, set, key)? {
-            spread(writes, set, member, above, above.len())?;
-        }
-    }
-    Ok(())
 }

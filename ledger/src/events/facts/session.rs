@@ -3,7 +3,8 @@
 use proofline_proto::v1;
 use v1::event::Body;
 
-use super::{SECOND_NS, accesses, add};
+use super::ancestors::{Ancestor, reach_from_below};
+use super::{SECOND_NS, add};
 use crate::act::EventSummary;
 use crate::event::is_identifier;
 use crate::fact_rows::{CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow};
@@ -28,17 +29,6 @@ pub(super) struct SessionState {
     slot: Slot,
 }
 
-#[derive(Debug)]
-pub(super) struct Ancestor {
-    pub(super) id: String,
-    pub(super) key: RowKey,
-    pub(super) tainted: bool,
-    pub(super) classification: u64,
-    /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or has not started yet. Otherwise the
-    /// parent is only the child's claim.
-    pub(super) is_vouched: bool,
-}
-
 impl SessionState {
     /// Opens the session in a slot for an event of `agent`.
     pub(super) fn open<S: Store>(
@@ -61,7 +51,7 @@ impl SessionState {
         }
         let above = load_ancestors(writes, claim, agent, &traits.above)?;
         if was_alone && !above.is_empty() {
-            accesses::reach_from_below(writes, &key, &above)?;
+            reach_from_below(writes, &key, &above)?;
         }
         Ok(Some(Self { key, counts, known, ancestors: above, now: ledger.log.now(), slot }))
     }

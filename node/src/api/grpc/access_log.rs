@@ -16,8 +16,7 @@ use tonic::{Request, Status};
 
 use super::{
     Api, LogRouter, OpenLog, caller,
-    lineage::not_recorded,
-    status::{has_reason, malformed},
+    status::{has_reason, malformed, not_recorded},
 };
 use crate::{api::access::Caller, net::status::RETRY_DELAY};
 
@@ -46,7 +45,7 @@ impl OpenLog {
                 return Ok(());
             }
             LogRouter::Node(api) => &api.readers,
-            LogRouter::Archive(shelf) => &shelf.readers,
+            LogRouter::Archive(archive) => &archive.readers,
         };
         let purpose = std::str::from_utf8(purpose).ok().filter(|it| check_purpose(it).is_ok()).unwrap_or_default();
         // Purposes contain no line break, so this key cannot collide with one for the newest log.
@@ -65,9 +64,9 @@ impl OpenLog {
                 api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await
             }
             LogRouter::Node(api) => api.record_under(caller, kind, &format!("log {}", self.log), purpose, question).await,
-            LogRouter::Archive(shelf) => {
+            LogRouter::Archive(archive) => {
                 let (reader, purpose) = (caller.to_string(), purpose.to_owned());
-                shelf.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
+                archive.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
             }
         }
     }

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    OpenLog,
+    LogRouter, OpenLog,
     access_log::reader,
     caller,
     entry_stream::EntryChunkStream,
@@ -283,4 +283,35 @@ impl PageBatches {
         let statement = u32::try_from(position).unwrap_or(u32::MAX);
         Ok(SessionMember { entry, statement, batch_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
     }
+}
+
+macro_rules! route_to_log {
+    ($($call:ident($request:ident) -> $response:ty;)*) => {
+        #[tonic::async_trait]
+        impl Audit for LogRouter {
+            type WatchCheckpointsStream = CheckpointStream;
+            type ReadEntriesStream = EntryChunkStream;
+            type TraceLineageStream = LineagePageStream;
+
+            $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
+                self.open_for(&request).await?.$call(request).await
+            })*
+        }
+    };
+}
+
+route_to_log! {
+    watch_checkpoints(WatchCheckpointsRequest) -> CheckpointStream;
+    read_entries(ReadEntriesRequest) -> EntryChunkStream;
+    trace_lineage(TraceLineageRequest) -> LineagePageStream;
+    get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse;
+    get_entry(GetEntryRequest) -> GetEntryResponse;
+    list_sessions(ListSessionsRequest) -> ListSessionsResponse;
+    list_session(ListSessionRequest) -> ListSessionResponse;
+    get_inclusion_proof(GetInclusionProofRequest) -> GetInclusionProofResponse;
+    get_receipt(GetReceiptRequest) -> GetReceiptResponse;
+    get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse;
+    get_session_proof(GetSessionProofRequest) -> GetSessionProofResponse;
+    get_facts(GetFactsRequest) -> GetFactsResponse;
+    get_registrations(GetRegistrationsRequest) -> GetRegistrationsResponse;
 }

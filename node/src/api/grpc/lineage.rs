@@ -25,7 +25,7 @@ use super::{
     OpenLog,
     access_log::check_purpose,
     open_log::{CheckpointView, fault, page},
-    status::{ask_by_index, beyond, beyond_commitment, malformed, refused, retryable_status},
+    status::{ask_by_index, beyond, beyond_commitment, malformed, not_recorded, refused, retryable_status},
 };
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
@@ -114,10 +114,6 @@ impl OpenLog {
         let seen = self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
         seen.map_err(|status| if status.code() == Code::PermissionDenied { ask_by_index(resolved) } else { status })
     }
-}
-
-pub(super) fn not_recorded(status: Status) -> Status {
-    retryable_status(Reason::NotRecorded, format!("the query could not be recorded in the log, so it was not run: {}", status.message()))
 }
 
 /// Encodes a query, unless it is too large to record.

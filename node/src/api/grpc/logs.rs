@@ -44,7 +44,7 @@ impl Logs for LogRouter {
                 });
                 read.await?
             }
-            Self::Archive(shelf) => (shelf.newest.logs().await?, vec![shelf.log.size.log()]),
+            Self::Archive(archive) => (archive.newest.logs().await?, vec![archive.log.size.log()]),
         };
         (0..).zip(&mut answer.logs).for_each(|(number, log)| log.here = here.contains(&number));
         Ok(Response::new(answer))

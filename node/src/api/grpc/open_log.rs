@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use proofline_ledger::{EntryIndex, LogTree, Store, StoreFault, TreeSize, entry, listing};
-use proofline_proto::{Reason, v1};
-use tonic::Status;
+use proofline_proto::{Reason, logs, v1};
+use tonic::{Request, Status};
 
 use super::{
-    Api, LogRouter,
-    status::{beyond, fault_status, log_ended, malformed, retryable_status},
+    Api, LogRouter, caller,
+    status::{beyond, fault_status, log_ended, log_not_here, malformed, retryable_status},
     submitter::named_tenant,
 };
 use crate::{
@@ -60,7 +60,7 @@ impl OpenLog {
     pub(super) fn registry(&self) -> Arc<StateDb> {
         match &self.router {
             LogRouter::Node(api) => api.state.view(),
-            LogRouter::Archive(shelf) => Arc::clone(&shelf.log.state),
+            LogRouter::Archive(archive) => Arc::clone(&archive.log.state),
         }
     }
 
@@ -193,5 +193,44 @@ pub(super) fn page(page_size: u32) -> Result<usize, Status> {
         0 => Ok(100),
         1..=1_000 => Ok(page_size as usize),
         _ => Err(Status::invalid_argument("page_size must be at most 1000")),
+    }
+}
+
+impl LogRouter {
+    /// Opens a log for one call: the newest one here, unless `log` names another.
+    pub(crate) async fn open(&self, log: Option<u32>, caller: Option<&Caller>) -> Result<OpenLog, Status> {
+        let own = match self {
+            Self::Node(api) => api.state.view().log(),
+            Self::Archive(archive) => archive.log.size.log(),
+        };
+        let log = log.unwrap_or(own);
+        let (ended, grants) = match (self, caller) {
+            (Self::Node(_), _) if log == own => (None, Vec::new()),
+            (Self::Node(api), _) => (Some(api.ended_log(log).await?), Vec::new()),
+            (Self::Archive(_), _) if log != own => return Err(log_not_here(log)),
+            (Self::Archive(archive), None) => (Some(Arc::clone(&archive.log)), Vec::new()),
+            (Self::Archive(archive), Some(caller)) => {
+                let request = v1::AdmitReaderRequest { log, reader: caller.to_string(), ..Default::default() };
+                (Some(Arc::clone(&archive.log)), archive.newest.admit(&request).await?)
+            }
+        };
+        Ok(OpenLog { router: self.clone(), log, ended, grants })
+    }
+
+    pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<OpenLog, Status> {
+        let number = |name: &'static str| {
+            let read = request.metadata().get(name).map(|given| given.to_str().ok().and_then(|text| text.parse::<u32>().ok()));
+            read.map(|it| it.ok_or_else(|| malformed(Reason::Malformed, format!("the metadata {name} must be the number of a log"))))
+                .transpose()
+        };
+        let (mut log, known) = (number(logs::LOG)?, number(logs::NEWEST_LOG)?.unwrap_or(0));
+        if let Self::Node(api) = self {
+            // A response from one log would look complete to a caller that knows no other.
+            if known < api.state.view().log() {
+                return Err(log_ended(&api.newest_origin()));
+            }
+            log = log.or(Some(known));
+        }
+        self.open(log, Some(&caller(request)?)).await
     }
 }

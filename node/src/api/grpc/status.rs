@@ -288,6 +288,10 @@ pub(super) fn fault_status(fault: &StoreFault) -> Status {
     StatusBuilder::new(code, Reason::StoreFault).status(fault.to_string())
 }
 
+pub(super) fn not_recorded(status: Status) -> Status {
+    retryable_status(Reason::NotRecorded, format!("the query could not be recorded in the log, so it was not run: {}", status.message()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

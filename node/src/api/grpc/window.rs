@@ -10,8 +10,8 @@ use tonic::Status;
 
 use super::{
     Api,
-    lineage::{lineage_status, not_recorded},
-    status::{no_leader, retryable_status, shutting_down},
+    lineage::lineage_status,
+    status::{no_leader, not_recorded, retryable_status, shutting_down},
     submit::Route,
 };
 use crate::api::access::Caller;

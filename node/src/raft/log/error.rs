@@ -3,7 +3,6 @@ use std::{io, path::PathBuf};
 use openraft::{LogId, Vote};
 use thiserror::Error;
 
-use super::record::RecordDamage;
 use crate::failure::damage::{REPLACE, is_damage};
 
 /// Why the Raft log could not be opened, read or written. `exit.rs` maps each to an exit code.
@@ -149,4 +148,24 @@ impl RaftLogError {
 
 fn show(value: &Option<impl ToString>) -> String {
     value.as_ref().map_or_else(|| "nothing".to_owned(), ToString::to_string)
+}
+
+/// What is wrong with a record.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+pub enum RecordDamage {
+    /// Its end is missing.
+    #[error("too short")]
+    Short,
+    /// Its hash is not the hash of its bytes.
+    #[error("the checksum does not match")]
+    Checksum,
+    /// Another version wrote it.
+    #[error("unknown version")]
+    Version,
+    /// It is intact, but stored under another key.
+    #[error("it carries another index")]
+    Misplaced,
+    /// It is intact, but carries something unknown.
+    #[error("unknown payload")]
+    Payload,
 }

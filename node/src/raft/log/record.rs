@@ -10,10 +10,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::{Entry, EntryPayload, LogId};
-use thiserror::Error;
 
 use super::{
-    RaftLogError,
+    error::{RaftLogError, RecordDamage},
     layout::{ByteCursor, put_log_id},
 };
 use crate::raft::types::{Group, TypeConfig};
@@ -47,26 +46,6 @@ impl fmt::Debug for ChainHash {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(out, "{byte:02x}"))
     }
-}
-
-/// What is wrong with a record.
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum RecordDamage {
-    /// Its end is missing.
-    #[error("too short")]
-    Short,
-    /// Its hash is not the hash of its bytes.
-    #[error("the checksum does not match")]
-    Checksum,
-    /// Another version wrote it.
-    #[error("unknown version")]
-    Version,
-    /// It is intact, but stored under another key.
-    #[error("it carries another index")]
-    Misplaced,
-    /// It is intact, but carries something unknown.
-    #[error("unknown payload")]
-    Payload,
 }
 
 #[derive(Clone, Copy)]

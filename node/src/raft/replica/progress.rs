@@ -1,19 +1,7 @@
-use std::fmt;
-
-use proofline_ledger::{Hash, Ledger, RecentKeys, TreeSize, UnixNanos};
+use proofline_ledger::{Ledger, RecentKeys, TreeSize, UnixNanos};
 use tokio::sync::{broadcast, watch};
 
-use super::StateHistory;
-
-/// The index of an entry in the Raft log. Never a ledger entry index: one Raft entry carries many entries, or none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LogIndex(pub u64);
-
-impl fmt::Display for LogIndex {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
+use super::{LogIndex, StateAt, StateHistory};
 
 /// How far this node has applied. Published after the state is written, so that subscribers can read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,13 +87,4 @@ impl Progress {
             ..self
         }
     }
-}
-
-/// The state after an applied group, as state commitments name it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateAt {
-    /// Entries in the log.
-    pub size: TreeSize,
-    /// Digest of the state after them.
-    pub digest: Hash,
 }

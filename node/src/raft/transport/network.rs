@@ -1,8 +1,8 @@
 use std::{collections::BTreeMap, fmt::Display, future::Future, sync::Arc, time::Duration};
 
 use openraft::{
-    AnyError, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
-    error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
+    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
@@ -14,7 +14,7 @@ use super::{
     append_stream::{AppendTarget, AppendTransport},
     convert,
     reachability::{Reachability, root_cause},
-    transfer,
+    transfer, unreachable, unusable,
 };
 use crate::{
     net::tls::{AddressError, Transport},
@@ -204,14 +204,4 @@ pub async fn send_heartbeats(mut node: impl RaftNetwork<TypeConfig>, vote: Vote<
             Ok(_) | Err(_) => {}
         }
     }
-}
-
-/// The node did not respond, or returned an error. Raft retries after a backoff.
-pub(super) fn unreachable(status: &Status) -> Unreachable {
-    Unreachable::from(AnyError::error(status))
-}
-
-/// A message that this build does not understand, or cannot write.
-pub(super) fn unusable(error: &PeerError) -> NetworkError {
-    NetworkError::new(error)
 }

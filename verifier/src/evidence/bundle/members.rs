@@ -6,7 +6,6 @@ use thiserror::Error;
 
 use super::archive::{Archive, ArchiveError};
 use super::manifest::{Manifest, ManifestMember};
-use super::payloads::content_name;
 use crate::checkpoint::parse_decimal;
 use crate::coordinate::EntryIndex;
 use crate::evidence::{FormatError, part};
@@ -139,4 +138,13 @@ fn parse_digest(text: &str) -> Option<Vec<u8>> {
 
 fn facts_index(name: &str) -> Option<EntryIndex> {
     parse_decimal(name.strip_prefix("facts/")?.strip_suffix(".binpb")?).map(EntryIndex)
+}
+
+/// Entry and digest of a commitment.
+pub(super) type PayloadId = (EntryIndex, Vec<u8>);
+
+/// Names the member that holds the content of a payload.
+pub(super) fn content_name((index, digest): &PayloadId) -> String {
+    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("payloads/{index}-{digest}")
 }

@@ -9,7 +9,7 @@ use v1::disclosed_payload::State;
 use v1::entry_core::Body;
 
 use super::archive::ArchiveError;
-use super::members::BundleMembers;
+use super::members::{BundleMembers, PayloadId, content_name};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
 use crate::evidence::{FormatError, decode_file};
@@ -63,9 +63,6 @@ impl Refusal for PayloadError {
         }
     }
 }
-
-/// Entry and digest of a commitment.
-type PayloadId = (EntryIndex, Vec<u8>);
 
 /// Verifies the payloads that a file discloses.
 pub(super) struct PayloadVerifier {
@@ -164,10 +161,4 @@ fn erasure(entry: &LogEntry) -> Option<DataSubject> {
         Action::EraseSubject(it) => Some(DataSubject::erased_by(&it)),
         _ => None,
     }
-}
-
-/// Names the member that holds the content of a payload.
-pub(super) fn content_name((index, digest): &PayloadId) -> String {
-    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("payloads/{index}-{digest}")
 }

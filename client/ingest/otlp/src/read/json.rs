@@ -1,10 +1,13 @@
 //! Parses OTLP JSON in any wrapper: Collector files, Tempo responses, and the Java exporter's lines.
 
+mod dump;
+mod jaeger;
+
 use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{ParsedDocument, dump, ids, jaeger};
+use super::{ParsedDocument, ids};
 use crate::{
     attribute::{AttributeValue, json_attributes, list},
     error::{DocumentError, SpanError},

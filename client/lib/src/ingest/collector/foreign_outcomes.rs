@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 use prost::Message as _;
 
-use super::{Collector, ownership::Ownership};
+use super::{Collector, ownership::Ownership, proposals::is_placeholder};
 use crate::{
     connection::retry::CallError,
     ingest::{
@@ -24,11 +24,6 @@ use crate::{
 #[must_use]
 pub fn is_outcome_redundant(status: OutcomeStatus, logged: OutcomeStatus) -> bool {
     is_placeholder(status) || !is_placeholder(logged)
-}
-
-/// Returns whether a status is one that the collector reports when no caller does.
-pub(super) fn is_placeholder(status: OutcomeStatus) -> bool {
-    matches!(status, OutcomeStatus::Unknown | OutcomeStatus::Cancelled)
 }
 
 impl Collector {

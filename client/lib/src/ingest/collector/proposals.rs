@@ -9,7 +9,7 @@ use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{ChainState, Collector, DraftBatch, delivery::check_receipt, foreign_outcomes::is_placeholder};
+use super::{ChainState, Collector, DraftBatch, delivery::check_receipt};
 use crate::{
     connection::{client::Link, retry::CallError},
     ingest::{
@@ -231,4 +231,9 @@ fn receipt_of(answer: v1::ProposeResponse) -> v1::AppendResponse {
         field: answer.field,
     };
     v1::AppendResponse { epoch: answer.epoch, sequence: answer.sequence, first_index: answer.index, events: vec![event] }
+}
+
+/// Returns whether a status is one that the collector reports when no caller does.
+pub(super) fn is_placeholder(status: v1::OutcomeStatus) -> bool {
+    matches!(status, v1::OutcomeStatus::Unknown | v1::OutcomeStatus::Cancelled)
 }

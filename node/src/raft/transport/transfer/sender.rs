@@ -26,10 +26,7 @@ use super::{CHUNK_QUEUE_CAPACITY, CONTEXT, TransferError};
 use crate::{
     raft::{
         replica::TypeConfig,
-        transport::{
-            convert,
-            network::{unreachable, unusable},
-        },
+        transport::{convert, unreachable, unusable},
     },
     storage::state::SnapshotFile,
 };

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{
+use crate::read::{
     ids,
     json::{ending, events},
 };

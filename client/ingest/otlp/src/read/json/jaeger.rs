@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{ids, json::JsonReader};
+use crate::read::{ids, json::JsonReader};
 use crate::{
     attribute::{AttributeValue, list},
     error::SpanError,

@@ -13,8 +13,8 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{KeyName, Policy, SignatureType, Threshold, VerifierKey};
 use prost::Message as _;
 
-use super::{ClusterObserver, Fleet, NodeHost, Place, StartMode, fleet::planned};
 use crate::history::{Action as Asked, Answer, Mark, NodeId, Nonce, Outcome};
+use crate::nodes::{ClusterObserver, Fleet, NodeHost, Place, StartMode, fleet::planned};
 
 /// How long a new node may take to catch up, while one fault after the other interrupts it.
 const CATCH_UP: Duration = Duration::from_secs(300);

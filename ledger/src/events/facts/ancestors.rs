@@ -1,0 +1,75 @@
+//! The ancestors of a session, and the accesses that count for them.
+
+use super::add;
+use crate::fact_rows::{SessionCounts, TrackedRow};
+use crate::hash::Member;
+use crate::key::RowKey;
+use crate::limits::SESSION_SET_MAX;
+use crate::sets::{self, AccessScope, Set};
+use crate::store::{Store, StoreFault, Table};
+use crate::writes::WriteSet;
+
+#[derive(Debug)]
+pub(super) struct Ancestor {
+    pub(super) id: String,
+    pub(super) key: RowKey,
+    pub(super) tainted: bool,
+    pub(super) classification: u64,
+    /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or has not started yet. Otherwise the
+    /// parent is only the child's claim.
+    pub(super) is_vouched: bool,
+}
+
+/// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it. Returns the remaining budget; `None` if
+/// it ran out.
+pub(super) fn spread<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    member: Member,
+    above: &[Ancestor],
+    mut budget: usize,
+) -> Result<Option<usize>, StoreFault> {
+    for session in above.iter().take_while(|it| it.is_vouched) {
+        if sets::touched(writes, set, &session.key, member)?.is_some() {
+            break;
+        }
+        if budget == 0 {
+            return Ok(None);
+        }
+        budget -= 1;
+        let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
+        let (_, reach) = counts.now.counters(set);
+        if *reach >= SESSION_SET_MAX {
+            counts.now.overflow = true;
+        } else {
+            *reach = add(*reach, 1);
+            sets::touch(writes, set, &session.key, member, AccessScope::Below);
+        }
+        counts.write(writes);
+    }
+    Ok(Some(budget))
+}
+
+/// When a session starts after its descendants, propagates their accesses to its ancestors.
+pub(super) fn reach_from_below<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], above: &[Ancestor]) -> Result<(), StoreFault> {
+    if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
+        return Ok(());
+    }
+    for set in [Set::SessionResources, Set::SessionSystems] {
+        for member in sets::members(writes, set, key)? {
+            spread(writes, set, member, above, above.len())?;
+        }
+    }
+    Ok(())
+}
+
+impl SessionCounts {
+    /// Returns a set's counters: for the session alone, and including its descendants.
+    pub(super) fn counters(&mut self, set: Set) -> (&mut u64, &mut u64) {
+        if set == Set::SessionResources {
+            (&mut self.resources, &mut self.reach_resources)
+        } else {
+            (&mut self.systems, &mut self.reach_systems)
+        }
+    }
+}
