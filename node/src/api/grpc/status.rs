@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use proofline_ledger::{EntryIndex, Refusal, StoreFault};
-use proofline_proto::{Reason, v1::LineageQuestion};
+use proofline_proto::{Reason, logs, v1::LineageQuestion};
 use tonic::{Code, Status};
 
 pub(super) use crate::net::status::retryable_status;
@@ -36,6 +36,18 @@ pub(super) fn replayed_entry(status: &Status) -> Result<Option<EntryIndex>, Inva
     }
 }
 
+/// Makes a signature failure retryable if the signature was checked against an older log than this node's, whose origin is `newest`.
+///
+/// Nodes switch to a successor one by one, and the leader may be last. Until then it rejects what a client rightly signed for the successor.
+pub(super) fn retry_stale_signature_check(status: Status, newest: &str) -> Status {
+    let info =
+        tonic_types::StatusExt::get_details_error_info(&status).filter(|info| info.reason == Reason::SignatureDoesNotVerify.as_str());
+    match info.and_then(|info| info.metadata.get("log")?.parse::<u32>().ok()) {
+        Some(checked) if checked < logs::number(newest) => refusal_status(&Refusal::LogEnding { successor: newest.to_owned() }),
+        Some(_) | None => status,
+    }
+}
+
 /// Maps a refusal by the state machine to a gRPC status.
 #[must_use]
 pub(super) fn refusal_status(refusal: &Refusal) -> Status {
@@ -48,7 +60,9 @@ fn answer(refusal: &Refusal) -> StatusBuilder {
         Refusal::Malformed(_) => StatusBuilder::new(InvalidArgument, Reason::Malformed),
         Refusal::TooLarge { limit, .. } => StatusBuilder::new(InvalidArgument, Reason::TooLarge).with("limit", limit),
         Refusal::WeakKey(_) => StatusBuilder::new(InvalidArgument, Reason::WeakKey),
-        Refusal::Forged { .. } => StatusBuilder::new(PermissionDenied, Reason::SignatureDoesNotVerify),
+        Refusal::Forged { origin } => {
+            StatusBuilder::new(PermissionDenied, Reason::SignatureDoesNotVerify).with("log", logs::number(origin))
+        }
         Refusal::NotBegun => StatusBuilder::new(Unavailable, Reason::NotBegun).retry(RETRY_DELAY),
         Refusal::LogEnding { .. } => StatusBuilder::new(Unavailable, Reason::LogEnding).retry(RETRY_DELAY),
         Refusal::AlreadyBegun { .. } => StatusBuilder::new(FailedPrecondition, Reason::AlreadyBegun),
@@ -216,7 +230,7 @@ pub(super) fn beyond_commitment(covered: u64) -> Status {
 /// Denies a time window to a caller who may not see the entries that prove it, and gives the equivalent index range.
 pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
     // By index, an end at 0 is none. Entry 0 is the genesis and carries no key, so the answer is the same.
-    let (from, to) = (resolved.from_index, resolved.to_index.max(proofline_proto::logs::start(resolved.from_index) + 1));
+    let (from, to) = (resolved.from_index, resolved.to_index.max(logs::start(resolved.from_index) + 1));
     let message = format!(
         "a window of time may need entries of other tenants as proof. Without a role for all tenants, ask for the same window by index: --from {from} --to {to}"
     );
@@ -257,7 +271,7 @@ pub(super) fn beyond_log(size: u64) -> Status {
 
 /// The caller does not know the newest log.
 pub(super) fn log_ended(newest: &str) -> Status {
-    let log = proofline_proto::logs::number(newest);
+    let log = logs::number(newest);
     let message = format!(
         "this log has ended, and the ledger goes on as {newest}. Upgrade this program: it then follows by itself. A client of your own must \
          open its lanes again, sign for the new origin, and send the metadata `proofline-newest-log: {log}` (docs/LOGS.md)"
@@ -301,8 +315,20 @@ mod tests {
     }
 
     #[test]
+    fn a_signature_failure_is_retryable_only_if_it_was_checked_against_an_older_log() {
+        let first = "example.com/agents".to_owned();
+        let second = logs::successor(&first, &[1; 32]);
+        let code = |checked: &String, newest| {
+            retry_stale_signature_check(refusal_status(&Refusal::Forged { origin: checked.clone() }), newest).code()
+        };
+        assert_eq!(code(&first, &second), Code::Unavailable);
+        assert_eq!([code(&first, &first), code(&second, &second), code(&second, &first)], [Code::PermissionDenied; 3]);
+        assert!(has_reason(&retry_stale_signature_check(log_not_here(0), &second), Reason::LogNotHere));
+    }
+
+    #[test]
     fn the_index_of_a_replayed_command_survives_the_status() {
-        for at in [EntryIndex(7), EntryIndex(proofline_proto::logs::first(1) + 7)] {
+        for at in [EntryIndex(7), EntryIndex(logs::first(1) + 7)] {
             assert_eq!(replayed_entry(&refusal_status(&Refusal::CommandReplayed { at })), Ok(Some(at)));
         }
     }

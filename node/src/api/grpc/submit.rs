@@ -16,7 +16,7 @@ use tonic_types::StatusExt as _;
 
 use super::{
     Api,
-    status::{contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry},
+    status::{contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry, retry_stale_signature_check},
 };
 use crate::raft::{
     clock_guard::ClockVerdict,
@@ -53,10 +53,18 @@ impl Api {
             Route::Here => self.submit_here(item).await,
             Route::Node(leader) => {
                 self.waiters.note();
-                let asked = ForwardedRequest::of(&item);
+                let request = ForwardedRequest::of(&item);
                 let answer = self.peers.propose(leader, ProposeRequest { item: Some(Item { item: Some(item) }) }).await;
-                self.applied(leader, answer.map_err(|status| forwarded_status(leader, status))?, asked).await
+                self.applied(leader, answer.map_err(|status| self.forwarded_status(leader, status))?, request).await
             }
+        }
+    }
+
+    /// Maps the leader's error. One without details came from the connection, so the submission may have arrived.
+    fn forwarded_status(&self, leader: u64, status: Status) -> Status {
+        match status.get_details_error_info() {
+            Some(_) => retry_stale_signature_check(status, &self.newest_origin()),
+            None => leader_unreachable(leader, &status),
         }
     }
 
@@ -82,7 +90,8 @@ impl Api {
         let (prepared, item) = checked.map_err(|_| Status::internal("parsing was interrupted"))?;
         let prepared = match prepared? {
             PreparedItem::Refused(forged @ Refusal::Forged { .. }) => {
-                return self.of_ended_log(item, forged).await.map(CheckedSubmission::Answered);
+                let response = self.of_ended_log(item, forged).await.map(CheckedSubmission::Answered);
+                return response.map_err(|status| retry_stale_signature_check(status, &self.newest_origin()));
             }
             PreparedItem::Refused(refusal) => return Err(refusal_status(&refusal)),
             prepared => prepared,
@@ -198,22 +207,20 @@ impl Api {
         let (refuse, refused) = mpsc::channel(1);
         let waiters = self.waiters.clone();
         tokio::spawn(self.forwarding.clone().forward_stream(batches.inspect(move |_| waiters.note()), sender, refuse));
-        let answers: Streaming<ProposeResponse> =
-            self.peers.propose_stream(leader, ReceiverStream::new(requests)).await.map_err(|status| forwarded_status(leader, status))?;
+        let answers: Streaming<ProposeResponse> = self
+            .peers
+            .propose_stream(leader, ReceiverStream::new(requests))
+            .await
+            .map_err(|status| self.forwarded_status(leader, status))?;
         let api = self.clone();
         let settled = answers.then(move |answer| {
             let api = api.clone();
-            async move { api.applied(leader, answer.map_err(|status| forwarded_status(leader, status))?, ForwardedRequest::Other).await }
+            async move { api.applied(leader, answer.map_err(|status| api.forwarded_status(leader, status))?, ForwardedRequest::Other).await }
         });
         // A refusal by this node follows the responses to all earlier batches.
         let refused = ReceiverStream::new(refused).map(|refused| refused.map(|never| match never {}));
         Ok(until_refused(settled.chain(refused)))
     }
-}
-
-/// Returns the leader's error. A status without details is a transport error, so the submission may have arrived.
-fn forwarded_status(leader: u64, status: Status) -> Status {
-    if status.get_details_error_info().is_some() { status } else { leader_unreachable(leader, &status) }
 }
 
 /// The part of a forwarded request that is needed to verify the leader's response.
