@@ -44,10 +44,10 @@ pub(crate) async fn measure(bench: &BenchOptions, entries: u64) -> Result<()> {
     load.during("replace a node", replace(&mut running, &shell)).await;
     load.during("until it cosigns", cosigned(&admin)).await;
     load.during("new policy", renew_policy(&shell)).await;
-    load.during("first backup", shell.run("proofline backup backup")).await;
-    load.during("next backup", shell.run("proofline backup backup")).await;
+    load.during("first backup", shell.run("proofline cluster backup backup")).await;
+    load.during("next backup", shell.run("proofline cluster backup backup")).await;
     println!("the backup has {} MiB", shell.mib("backup").await.unwrap_or_default());
-    load.during("end the log", shell.run(&format!("proofline log end --reason bench {REGISTRARS}"))).await;
+    load.during("end the log", shell.run(&format!("proofline cluster logs end --reason bench {REGISTRARS}"))).await;
 
     for place in 0..running.cluster.plan.nodes.len() {
         lose(&mut running, place).await?;
@@ -75,12 +75,12 @@ async fn replace(running: &mut RunningCluster, shell: &CommandRunner) -> Result<
     let lost = lose(running, follower).await?;
     let (PlannedNode { node_id, name, peer, client, .. }, key) = running.cluster.add_node()?;
     running.cluster.plan.add_client("admin")?;
-    shell.run(&format!("proofline node retire {lost} --reason bench {REGISTRARS}")).await?;
-    shell.run(&format!("proofline node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}", key.name)).await?;
+    shell.run(&format!("proofline cluster node retire {lost} --reason bench {REGISTRARS}")).await?;
+    shell.run(&format!("proofline cluster node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}", key.name)).await?;
     running.cluster.start(3)?;
     running.cluster.alive(3).await?;
-    shell.run(&format!("proofline membership add {node_id} --peer-address {peer} --client-address {client}")).await?;
-    shell.run(&format!("proofline membership remove {lost}")).await
+    shell.run(&format!("proofline cluster node add {node_id} --peer-address {peer} --client-address {client}")).await?;
+    shell.run(&format!("proofline cluster node remove {lost}")).await
 }
 
 /// A newcomer cosigns once it has checked the signatures of what it received.
@@ -94,14 +94,14 @@ async fn cosigned(admin: &Client) -> Result<()> {
 }
 
 async fn renew_policy(shell: &CommandRunner) -> Result<()> {
-    shell.run("proofline node policy --out new.policy").await?;
+    shell.run("proofline cluster trust-policy --out new.policy").await?;
     Ok(std::fs::rename(shell.0.join("new.policy"), shell.0.join("policy.txt"))?)
 }
 
 async fn restore(running: &mut RunningCluster, shell: &CommandRunner) -> Result<()> {
     let (node, _) = running.cluster.add_node()?;
     shell.run(&format!("proofline-node recover plan --config {}.toml --backup backup --reason bench --out plan", node.name)).await?;
-    shell.run(&format!("proofline log sign plan/order --yes {REGISTRARS}")).await?;
+    shell.run(&format!("proofline cluster logs sign plan/order --yes {REGISTRARS}")).await?;
     running.cluster.plan.new_peer_root(&node)?;
     shell.run(&format!("proofline-node recover begin --config {}.toml --plan plan", node.name)).await?;
     running.cluster.start_all().await

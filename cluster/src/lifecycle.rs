@@ -57,7 +57,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     for node in &plan.nodes {
         print_line!("  {}  clients {}  tiles and metrics {}", node.name, node.client, node.tiles);
     }
-    print_line!("\nNext:\n  export PROOFLINE_PROFILE={}\n  proofline status", quoted(&plan.profile("admin")));
+    print_line!("\nNext:\n  export PROOFLINE_PROFILE={}\n  proofline cluster status", quoted(&plan.profile("admin")));
     print_line!("\nYour agents report to the relay at http://{}. Their first event:\n  {}", relay.address, first_event(&relay));
     if !relay.has_default_address() {
         print_line!("\nThat is not the default address, so hooks and guards need:\n  export PROOFLINE_RELAY=http://{}", relay.address);

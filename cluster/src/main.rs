@@ -7,7 +7,6 @@ macro_rules! print_line {
     };
 }
 
-mod certificates;
 mod demo;
 mod incident;
 mod lifecycle;
@@ -15,8 +14,10 @@ mod lifecycle;
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand, error::ErrorKind};
+use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::Tls;
+use proofline_joining::CaCommand;
 use proofline_ledger::limits::APPLY_VERSION;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -35,7 +36,7 @@ const SIGTERM: u8 = 15;
     name = "proofline-cluster",
     version = VERSION,
     about = "A Proofline cluster on this machine, for development and demonstration",
-    after_help = "Example:\n  proofline-cluster demo            # an agent incident, in a minute\n  proofline-cluster up              # three nodes that stay until `down`\n  proofline --profile ~/.local/state/proofline/cluster/clients/admin.toml status"
+    after_help = "Example:\n  proofline-cluster demo            # an agent incident, in a minute\n  proofline-cluster up              # three nodes that stay until `down`\n  proofline --profile ~/.local/state/proofline/cluster/clients/admin.toml cluster status"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -74,9 +75,15 @@ enum Command {
         #[arg(long)]
         remove: bool,
     },
-    /// Create the root keys of a ledger, and sign certificates with them
-    #[command(subcommand)]
-    Certificates(certificates::CertificatesCommand),
+    /// The old name of `proofline ca`
+    #[command(hide = true, arg_required_else_help = true)]
+    Certificates {
+        /// Profile for `renew`
+        #[arg(long, global = true, env = "PROOFLINE_PROFILE", value_name = "FILE")]
+        profile: Option<PathBuf>,
+        #[command(subcommand)]
+        command: CaCommand,
+    },
     /// Show the status of each node; exit code 7 if any is unhealthy
     Status {
         /// Directory of the cluster
@@ -119,7 +126,13 @@ async fn run(command: Command) -> Result<ExitCode> {
         }
         Command::Demo { keep } => demo::run(keep).await.map(|()| ExitCode::SUCCESS),
         Command::Down { dir, remove } => lifecycle::down(&directory(dir), remove).map(|()| ExitCode::SUCCESS),
-        Command::Certificates(command) => certificates::run(command).await.map(|()| ExitCode::SUCCESS),
+        Command::Certificates { profile, command } => {
+            let connect = || {
+                let missing = || Cli::command().error(ErrorKind::MissingRequiredArgument, "give --profile FILE, or set PROOFLINE_PROFILE");
+                Ok(Client::connect(&Profile::load(&profile.unwrap_or_else(|| missing().exit()))?, RetryPolicy::default())?)
+            };
+            command.run(connect, |step| print_line!("{step}")).await.map(|()| ExitCode::SUCCESS)
+        }
         Command::Status { dir } => lifecycle::status(&directory(dir)).await,
     }
 }

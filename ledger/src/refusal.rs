@@ -29,7 +29,7 @@ pub enum Refusal {
         origin: String,
     },
     /// The item needs a later apply version than the active one.
-    #[error("this needs apply version {needed}, but version {in_force} is in force: `proofline upgrade` switches to a newer one")]
+    #[error("this needs apply version {needed}, but version {in_force} is in force: `proofline cluster upgrade` switches to a newer one")]
     LaterVersion {
         /// The first version that accepts it.
         needed: u32,

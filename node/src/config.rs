@@ -191,7 +191,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// A key file holds no Ed25519 key in PKCS#8 PEM.
-    #[error("{path} is not an Ed25519 private key (PKCS#8 PEM); `proofline keys generate` makes one")]
+    #[error("{path} is not an Ed25519 private key (PKCS#8 PEM); `proofline access keys generate` makes one")]
     Key {
         /// The file.
         path: PathBuf,

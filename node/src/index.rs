@@ -75,7 +75,7 @@ pub enum IndexerError {
     #[error(
         "state commitment {commitment} says that the map over {size} entries is {claimed:?}, but this node computed {computed:?}. Do not \
          restart it, and keep the directory. If the other nodes run on, replace this one. If they stopped, too, the leader committed a \
-         falsehood: `proofline replay` over the log of any node shows who is right"
+         falsehood: `proofline evidence replay` over the log of any node shows who is right"
     )]
     Map {
         /// The entry.
@@ -91,7 +91,7 @@ pub enum IndexerError {
     #[error(
         "state commitment {commitment} says that the state after {size} entries is {claimed:?}, but this node had {computed:?}. Do not \
          restart it, and keep the directory. If the other nodes run on, replace this one. If they stopped, too, the leader committed a \
-         falsehood: `proofline replay` over the log of any node shows who is right"
+         falsehood: `proofline evidence replay` over the log of any node shows who is right"
     )]
     State {
         /// The entry.

@@ -70,7 +70,7 @@ pub enum TrustError {
     /// The cosigners have since been replaced, and nothing proves that they cosigned before that.
     #[error(
         "former nodes cosigned this checkpoint of size {size}, and the policy does not prove it a prefix of their last one (size {last}); \
-         `proofline node policy --for FILE` adds the proof, if there is one"
+         `proofline cluster trust-policy --for FILE` adds the proof, if there is one"
     )]
     FormerNodes {
         /// Size of the checkpoint.
@@ -80,7 +80,7 @@ pub enum TrustError {
     },
     /// A later log of the same ledger signed than any that the policy names.
     #[error(
-        "the ledger continues in log {origin}, which the policy does not name; `proofline node policy --out FILE` checks the change, \
+        "the ledger continues in log {origin}, which the policy does not name; `proofline cluster trust-policy --out FILE` checks the change, \
          says whether entries were lost, and writes the policy to use from now on"
     )]
     UnknownSuccessor {
@@ -90,7 +90,7 @@ pub enum TrustError {
     /// The log has ended, and nothing shows that this checkpoint is from its history.
     #[error(
         "the log has ended at size {last}, and the policy does not prove this checkpoint of size {size} a prefix of it; \
-         `proofline node policy --for FILE` adds the proof, if there is one"
+         `proofline cluster trust-policy --for FILE` adds the proof, if there is one"
     )]
     EndedLog {
         /// Size of the checkpoint.

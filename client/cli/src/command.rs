@@ -3,6 +3,7 @@
 mod access;
 mod agent;
 mod approval;
+mod ca;
 mod cluster;
 mod completions;
 mod console;
@@ -39,10 +40,11 @@ use crate::{
 const AFTER_HELP: &str = "\
 Examples:
   export PROOFLINE_PROFILE=~/.config/proofline/prod.toml
-  proofline status
-  proofline import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme --issuer https://idp.acme.example
-  proofline prove --session run-42 --tenant acme --out run-42.session-evidence
-  proofline verify run-42.session-evidence --policy ledger.policy
+  proofline cluster status
+  proofline event import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem \\
+      --tenant acme --issuer https://idp.acme.example
+  proofline evidence prove --session run-42 --tenant acme --out run-42.session-evidence
+  proofline evidence verify run-42.session-evidence --policy ledger.policy
 
 Exit codes:
   0  done               3  proven wrong          6  not allowed
@@ -73,7 +75,7 @@ pub(crate) enum Command {
     /// Query the log, show one entry, and follow new ones
     #[command(subcommand)]
     Log(log::LogCommand),
-    /// Trace a session, agent, resource or other key: on whose authority, and what it touched
+    /// Trace a session, agent or resource: on whose authority, and what it touched
     Lineage(lineage::LineageArguments),
     /// Explain an action, and review authority, access, coverage and missing outcomes
     #[command(subcommand)]
@@ -105,6 +107,9 @@ pub(crate) enum Command {
     /// Join and admit; manage roles, signing keys, collectors and second signatures
     #[command(subcommand)]
     Access(access::AccessCommand),
+    /// Certificate authority: make the root keys; sign, renew and list certificates
+    #[command(subcommand)]
+    Ca(proofline_joining::CaCommand),
     /// Status, nodes, trust policy, backup, upgrade, successor logs, outlets and genesis
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -148,6 +153,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Command::Payload(it) => payload::run(it, connect).await,
         Command::Evidence(it) => evidence::run(it, &global, connect).await,
         Command::Access(it) => access::run(it, connect).await,
+        Command::Ca(it) => ca::run(it, connect).await,
         Command::Cluster(it) => cluster::run(it, &global, connect).await,
         Command::Completions(it) => completions::run(it.shell),
     };

@@ -48,8 +48,8 @@ impl Connection {
     /// Reads the profile. Connections are made on first use.
     pub(crate) fn new(global: &GlobalOptions) -> Result<Self> {
         let path = global.profile.clone().or_else(identity::profile);
-        let path =
-            &path.ok_or(UsageError("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline join`"))?;
+        let path = &path
+            .ok_or(UsageError("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline access join`"))?;
         let profile = Profile::load(path)?;
         let profile = match &global.node {
             Some(node) => profile.only(node)?,
@@ -188,6 +188,6 @@ fn slow_call_message(slow: &SlowCall) -> String {
     let SlowCall { waited, within, last } = slow;
     let left = within.saturating_sub(*waited).as_secs();
     let met = last.as_ref().map_or_else(String::new, |(endpoint, fault)| format!("; last, {endpoint}: {fault}"));
-    escape(&format!("no answer for {} s, trying for {left} s more{met} (`proofline status` shows who answers)", waited.as_secs()))
+    escape(&format!("no answer for {} s, trying for {left} s more{met} (`proofline cluster status` shows who answers)", waited.as_secs()))
         .to_string()
 }

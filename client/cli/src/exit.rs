@@ -193,13 +193,13 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(call) = call_error(error) {
         return call.refusal().map_or(
-            Some("is the cluster running, and are the endpoints and certificates of the profile right? `proofline status` shows which nodes answer"),
+            Some("is the cluster running, and are the endpoints and certificates of the profile right? `proofline cluster status` shows which nodes answer"),
             hint_of_refusal,
         );
     }
     if let Some(CommandError::FateUnknown(_)) = error.downcast_ref() {
         return Some(
-            "do not repeat it yet. Once `proofline status` shows a majority, look before you do: `proofline containment list`, `proofline session show` or `proofline tail`",
+            "do not repeat it yet. Once `proofline cluster status` shows a majority, look before you do: `proofline contain list`, `proofline session show` or `proofline log tail`",
         );
     }
     if let Some(error) = error.downcast_ref::<MembershipError>() {
@@ -213,7 +213,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(HeldError::Undecided { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "was the trust policy changed? Run `proofline checkpoint` with the old policy, then with the new one: the held checkpoint must satisfy both. \
+            "was the trust policy changed? Run `proofline evidence checkpoint` with the old policy, then with the new one: the held checkpoint must satisfy both. \
              If the old policy can no longer be satisfied, move the held file away: nothing then proves that the log has only grown since",
         );
     }
@@ -225,7 +225,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(HeldError::WentBack { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "try again in a moment, then ask each node with --node; `proofline status` shows how far each one is. A node that does not catch up is cut off, or hides entries",
+            "try again in a moment, then ask each node with --node; `proofline cluster status` shows how far each one is. A node that does not catch up is cut off, or hides entries",
         );
     }
     if let Some(EvidenceExportError::Exists(_)) = error.downcast_ref() {
@@ -252,14 +252,16 @@ fn hint_of_refusal(refusal: &Refusal) -> Option<&'static str> {
 fn hint_of_key(error: &KeyFileError) -> Option<&'static str> {
     match error {
         KeyFileError::File { source, .. } if source.kind() == io::ErrorKind::NotFound => Some(
-            "is the path right? `proofline keys generate FILE` makes a new key, which is valid only after `proofline collector register` or \
-             `proofline operator register`",
+            "is the path right? `proofline access keys generate FILE` makes a new key, which is valid only after `proofline access collector register` or \
+             `proofline access operator register`",
         ),
         KeyFileError::File { source, .. } if source.kind() == io::ErrorKind::AlreadyExists => {
             Some("name another file: a key is never overwritten")
         }
         KeyFileError::Exposed { .. } => Some("run `chmod 600 FILE`; if somebody else may have read the key, revoke it"),
-        KeyFileError::Form { .. } => Some("use a key file that `proofline keys generate` made; `proofline keys show FILE` checks it"),
+        KeyFileError::Form { .. } => {
+            Some("use a key file that `proofline access keys generate` made; `proofline access keys show FILE` checks it")
+        }
         KeyFileError::File { .. }
         | KeyFileError::Locked { .. }
         | KeyFileError::Passphrase
@@ -270,9 +272,9 @@ fn hint_of_key(error: &KeyFileError) -> Option<&'static str> {
 
 fn hint_of_membership(error: &MembershipError) -> Option<&'static str> {
     match error {
-        MembershipError::FateUnknown { .. } => Some("`proofline status` lists the members; it is safe to repeat the command"),
+        MembershipError::FateUnknown { .. } => Some("`proofline cluster status` lists the members; it is safe to repeat the command"),
         MembershipError::LeaderNotInProfile { .. } => Some("add the address to the endpoints of the profile, and omit --node"),
-        MembershipError::NoLeader => Some("start nodes until a majority runs; `proofline status` shows them"),
+        MembershipError::NoLeader => Some("start nodes until a majority runs; `proofline cluster status` shows them"),
         MembershipError::Refused { fault: Fault::Refused(refusal), .. } => hint_of_refusal(refusal),
         MembershipError::Refused { .. } | MembershipError::Call(_) => None,
     }
@@ -282,7 +284,7 @@ fn hint_of_append(error: &AppendError) -> Option<&'static str> {
     match error {
         AppendError::Journal(JournalError::InUse { .. }) => Some(HINT_IN_USE),
         AppendError::AcknowledgedAndLost { .. } => Some(
-            "a node acknowledged events that it did not append: keep the journal, and compare the nodes with `proofline status`. The next call continues",
+            "a node acknowledged events that it did not append: keep the journal, and compare the nodes with `proofline cluster status`. The next call continues",
         ),
         AppendError::TakenOver { .. } => Some("another process uses the same lane: give each its own --lane"),
         _ => None,
@@ -291,20 +293,22 @@ fn hint_of_append(error: &AppendError) -> Option<&'static str> {
 
 fn hint_of_reason(reason: Reason) -> Option<&'static str> {
     match reason {
-        Reason::UnknownCollector => Some("register it with `proofline collector register`, or check the spelling"),
-        Reason::KeyNotRegistered => Some("register this key with `proofline collector register`, or use the registered one"),
+        Reason::UnknownCollector => Some("register it with `proofline access collector register`, or check the spelling"),
+        Reason::KeyNotRegistered => Some("register this key with `proofline access collector register`, or use the registered one"),
         Reason::CollectorRevoked => Some("a registrar can register the collector again"),
-        Reason::QuotaExceeded => Some("wait for the next hour, or set a larger quota with `proofline collector register`"),
-        Reason::BeyondQuota => Some("set a larger quota with `proofline collector register`, then try again: the journal keeps the batch"),
+        Reason::QuotaExceeded => Some("wait for the next hour, or set a larger quota with `proofline access collector register`"),
+        Reason::BeyondQuota => {
+            Some("set a larger quota with `proofline access collector register`, then try again: the journal keeps the batch")
+        }
         Reason::SignatureDoesNotVerify => {
             Some("check that it was signed for this log (`origin` in the profile) with the right key, and not changed since")
         }
         Reason::ApproverIsRequester => Some("another person with a responder key must approve it"),
         Reason::ApproverWithoutSubject => Some(
-            "two registrars can add the operator's subject at the identity provider: `proofline operator register ID --subject SUBJECT`",
+            "two registrars can add the operator's subject at the identity provider: `proofline access operator register ID --subject SUBJECT`",
         ),
         Reason::OtherCollector => Some(
-            "use the certificate that the collector is registered with (`proofline collector list` shows its SPIFFE id), or register it again",
+            "use the certificate that the collector is registered with (`proofline access collector list` shows its SPIFFE id), or register it again",
         ),
         Reason::MemberUnreachable => Some(
             "is the node started, and can the other nodes reach it at that address? Does its certificate have its name? Its log shows rejected callers",
@@ -314,33 +318,37 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
             Some("to link it to an incident, give its number as --containment to `proofline incident open` or `advance`")
         }
         Reason::SecondOperatorNeeded => Some(
-            "give --signer twice, or write the command to a file with --sign-to and have the second signer run `proofline command sign`",
+            "give --signer twice, or write the command to a file with --sign-to and have the second signer run `proofline access command sign`",
         ),
-        Reason::UnknownOperator => Some("check the operator and their key with `proofline operator list`"),
+        Reason::UnknownOperator => Some("check the operator and their key with `proofline access operator list`"),
         Reason::OperatorLacksRole => Some("registrations need a registrar key; seals, containments and releases need a responder key"),
         Reason::BeyondCheckpoint => {
             Some("the entry does not exist, or no checkpoint covers it yet: check the number, and try again in a moment")
         }
         Reason::BeyondCommitment => Some("not provable yet: retry in a second, or omit --to to wait for it"),
         Reason::CommitmentBehind => Some("use a longer --timeout, or --to N to accept a result that ends before entry N"),
-        Reason::ClockNotTrusted => Some("correct the clocks with NTP, or start the missing nodes: `proofline status` shows which"),
-        Reason::ErasureDeferred => Some("find the hold with `proofline hold list`, release it with two responder keys, then erase again"),
+        Reason::ClockNotTrusted => Some("correct the clocks with NTP, or start the missing nodes: `proofline cluster status` shows which"),
+        Reason::ErasureDeferred => {
+            Some("find the hold with `proofline payload hold list`, release it with two responder keys, then erase again")
+        }
         Reason::PayloadsNotRepaired => {
             Some("start the nodes that do not answer, or allow more time with --within; --lose-payloads continues without the payloads")
         }
-        Reason::PayloadStoreFull => {
-            Some("make room on the disks of the nodes, or set a shorter retention with `proofline retention set`; then upload it again")
-        }
-        Reason::LogEnding => {
-            Some("the successor begins once a majority has cosigned the last checkpoint: `proofline status` shows the nodes")
-        }
-        Reason::LogEnded => Some("a command file holds for one log only: make and sign it again. `proofline log list` shows the logs"),
-        Reason::LogNotHere => Some(
-            "`proofline log list` shows who serves each log. Name the server of an ended log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
+        Reason::PayloadStoreFull => Some(
+            "make room on the disks of the nodes, or set a shorter retention with `proofline payload retention set`; then upload it again",
         ),
-        Reason::SuccessorNotReady => Some("`proofline log prepare --log-key KEY` shows who is not ready, and why"),
+        Reason::LogEnding => {
+            Some("the successor begins once a majority has cosigned the last checkpoint: `proofline cluster status` shows the nodes")
+        }
+        Reason::LogEnded => {
+            Some("a command file holds for one log only: make and sign it again. `proofline cluster logs list` shows the logs")
+        }
+        Reason::LogNotHere => Some(
+            "`proofline cluster logs list` shows who serves each log. Name the server of an ended log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
+        ),
+        Reason::SuccessorNotReady => Some("`proofline cluster logs prepare --log-key KEY` shows who is not ready, and why"),
         Reason::WrongPayload => Some("upload the exact bytes and the salt of the commitment"),
-        Reason::NoLeader | Reason::FateUnknown => Some("start nodes until a majority runs; `proofline status` shows them"),
+        Reason::NoLeader | Reason::FateUnknown => Some("start nodes until a majority runs; `proofline cluster status` shows them"),
         _ => None,
     }
 }
@@ -348,7 +356,7 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
 fn hint_of_code(code: Code) -> Option<&'static str> {
     match code {
         Code::PermissionDenied => {
-            Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline role grant`")
+            Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline access role grant`")
         }
         Code::Unauthenticated => Some("the node requires a client certificate: check [tls] in the profile"),
         Code::NotFound => Some("check the spelling and the tenant; something written just now may take a second to appear"),

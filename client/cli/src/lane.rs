@@ -73,7 +73,7 @@ pub(crate) fn warn_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {
         anstream::eprintln!(
-            "{lost} events of earlier runs were lost with the nodes (`proofline log list`). Send their input again, unless this run had it: only what is missing is appended"
+            "{lost} events of earlier runs were lost with the nodes (`proofline cluster logs list`). Send their input again, unless this run had it: only what is missing is appended"
         );
     }
 }

@@ -78,7 +78,7 @@ impl RootStore {
     /// When the roots are missing, or the passphrase is wrong.
     pub fn open(directory: &Path, mut passphrase: impl FnMut() -> Result<String>) -> Result<Self> {
         let read = |name: &str| fs::read_to_string(directory.join(name)).with_context(|| format!("{} has no {name}", directory.display()));
-        let domain = read(DOMAIN).context("`proofline-cluster certificates init` makes the root keys")?;
+        let domain = read(DOMAIN).context("`proofline ca init` makes the root keys")?;
         let mut known = None;
         let mut root = |name: &str| -> Result<Authority> {
             let mut key = read(&format!("{name}.key.pem"))?;

@@ -104,7 +104,7 @@ pub struct TlsConfig {
 pub struct TenantConfig {
     /// Its id.
     pub id: String,
-    /// Profile of the collector, as `proofline join collector` leaves it.
+    /// Profile of the collector, as `proofline access join collector` leaves it.
     pub profile: PathBuf,
     /// The vantage of recorded events. What agents, their hooks or their telemetry report is `self-reported`.
     #[serde(default = "self_reported", deserialize_with = "vantage")]

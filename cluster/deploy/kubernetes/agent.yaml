@@ -28,7 +28,7 @@ data:
     set -eu
     trap 'exit 143' TERM
 
-    # `proofline join answer` would end with this container.
+    # `proofline access join answer` would end with this container.
     has_joined() { [ -e collector/profile.toml ] && ! grep -qsx proofline /proc/[0-9]*/comm; }
 
     has_joined || echo "This volume holds no collector: see KUBERNETES.md."

@@ -19,7 +19,7 @@ data:
     trap 'exit 143' TERM
 
     is_stopped() { [ -e "/etc/proofline-stopped/$POD" ]; }
-    # `proofline join answer` writes node.toml before it is done, and would end with this container.
+    # `proofline access join answer` writes node.toml before it is done, and would end with this container.
     has_joined() { [ -e node/node.toml ] && ! grep -qsx proofline /proc/[0-9]*/comm; }
 
     if is_stopped; then
@@ -109,7 +109,7 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: { fieldPath: metadata.namespace }
-            # `proofline join` reads these two.
+            # `proofline access join` reads these two.
             - name: PROOFLINE_HOST
               value: $(POD).proofline.$(NAMESPACE).svc.cluster.local
             - name: PROOFLINE_DIR

@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: no node that Prometheus reaches accepts writes"
           description: >-
-            Run `proofline status`, and bring back a missing node. If all nodes run, check the network, the peer certificates, the
+            Run `proofline cluster status`, and bring back a missing node. If all nodes run, check the network, the peer certificates, the
             clocks, and the latency of the disks. Delete nothing, and do not run `init`.
           runbook: RUNBOOK.md#too-few-nodes-run
 
@@ -24,7 +24,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: the loss of one more node stops all writes"
-          description: Restart and upgrade nothing. Run `proofline status`, and bring back or replace the missing node.
+          description: Restart and upgrade nothing. Run `proofline cluster status`, and bring back or replace the missing node.
           runbook: MEMBERSHIP.md#replace-a-node
 
       - alert: ProoflineNodeDown
@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot call {{ $value }} of the other nodes"
-          description: Run `proofline status` for the reason. Check names, firewalls and the peer certificate on that node.
+          description: Run `proofline cluster status` for the reason. Check names, firewalls and the peer certificate on that node.
           runbook: DEPLOY.md#certificates
 
       # Restarting three nodes one by one causes at most three elections.
@@ -83,7 +83,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: nodes hold different states at the same Raft index"
-          description: Run `proofline status`, which names them. Stop the node that differs from the majority, and keep its directory.
+          description: Run `proofline cluster status`, which names them. Stop the node that differs from the majority, and keep its directory.
           runbook: RUNBOOK.md#nodes-differ
 
       # Under load the checkpoint is always behind the tree, so compare it with what the tree had a while ago.
@@ -149,7 +149,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: an outlet failed, so a contained agent may still have access"
           description: >-
-            Run `proofline outlet list --tenant '*'`, and do by hand at the receiver what was not delivered.
+            Run `proofline cluster outlet list --tenant '*'`, and do by hand at the receiver what was not delivered.
             This alert ends by itself, even if nobody did.
           runbook: OUTLETS.md#what-each-answer-does
 
@@ -160,7 +160,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: messages to outlets are not delivered ({{ $value }} waiting)"
-          description: Run `proofline outlet list --tenant '*'`. Repair the receiver, and resume the outlet if it is paused or disabled.
+          description: Run `proofline cluster outlet list --tenant '*'`. Repair the receiver, and resume the outlet if it is paused or disabled.
           runbook: OUTLETS.md#what-each-answer-does
 
   - name: proofline-machines
@@ -182,7 +182,7 @@ groups:
           summary: >-
             {{ $labels.cluster }}: the {{ $labels.certificate }} certificate of {{ $labels.instance }}
             {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}
-          description: Renew it with `proofline-cluster certificates renew`, or replace its file. The node needs no restart.
+          description: Renew it with `proofline ca renew`, or replace its file. The node needs no restart.
           runbook: DEPLOY.md#rotate-certificates
 
       - alert: ProoflineCertificateEndsNow

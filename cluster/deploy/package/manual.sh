@@ -11,6 +11,8 @@ page() { # PROGRAM [COMMAND...]
   local name help command
   name="$(basename "$1")"
   name="$name$(printf -- '-%s' "${@:2}" | sed 's/^-$//')"
+  # The name proofline-cluster belongs to the program, not to the command `proofline cluster`.
+  if [ "${2:-}" = cluster ]; then name="${name/-/_}"; fi
   # Nothing of this machine is to stand in the page: help shows the environment.
   help="$(env --ignore-environment COLUMNS=72 "$@" --help)"
   echo "$help" | awk -v name="$name" '

@@ -258,7 +258,7 @@ test("under a policy that does not trust the nodes, nothing is green", async () 
 
 test("a page stays live through a change of logs and the loss of its node, and shows a session without a majority", async () => {
   await page.show("/session?id=night");
-  await world.sh(`proofline log end --reason drill ${REGISTRARS}`);
+  await world.sh(`proofline cluster logs end --reason drill ${REGISTRARS}`);
   await world.append([agent("night").asks("in_the_next_log"), agent("morning").asks("cancel_booking")]);
   await shows(page, "in_the_next_log");
   const [{ nodes }, processes] = [JSON.parse(world.read("cluster.json")), world.read("processes").split("\n").map(Number)];

@@ -126,7 +126,7 @@ test("the search takes every kind of id, and a person by the id behind a pseudon
   const attributes = Object.entries({ "gen_ai.operation.name": "invoke_agent", "gen_ai.agent.id": "support", "gen_ai.conversation.id": "imported", "user.id": "mia_li_3668" });
   const span = { traceId: "ab".repeat(16), spanId: "cd".repeat(8), name: "run", startTimeUnixNano: `${Date.now()}000000`, endTimeUnixNano: `${Date.now()}000001` };
   const spans = [{ ...span, attributes: attributes.map(([key, stringValue]) => ({ key, value: { stringValue } })) }];
-  await world.sh(`cat > trace.json; proofline import otlp trace.json --lane 1 --collector acme-gateway --key acme.key.pem --tenant acme --vantage gateway-observed --issuer ${ISSUER}
+  await world.sh(`cat > trace.json; proofline event import otlp trace.json --lane 1 --collector acme-gateway --key acme.key.pem --tenant acme --vantage gateway-observed --issuer ${ISSUER}
     proofline lineage --session imported --tenant acme`, JSON.stringify({ resourceSpans: [{ scopeSpans: [{ spans }] }] }));
   for (const [typed, kind] of [
     [" booking-903 ", "session"], ["payments", "agent"], [`${ISSUER} Omar`, "person"], ["mia_li_3668", "person"], ["crm://bookings/88", "resource"],
@@ -178,7 +178,7 @@ test("new events appear, the row under the pointer stays, and the page has asked
 
   await page.getByRole("link", { name: "Ask again" }).click();
   await shows(page.locator(".note.proven"), "Stopped.");
-  await world.sh(`proofline containment release 2 --reason harmless ${RITA} --signer sam=keys/sam.key.pem`);
+  await world.sh(`proofline contain release 2 --reason harmless ${RITA} --signer sam=keys/sam.key.pem`);
   await shows(page, "Not stopped.");
 });
 
@@ -216,8 +216,8 @@ test("a long answer has pages and a folded graph, and a long list goes on", asyn
 test("the first page counts accesses that nobody asked for", async (parent) => {
   const access = (app_uid, uid) => JSON.stringify({ class_uid: 6003, time: Date.now(), actor: { app_uid, session: { uid: "seen" } }, resources: [{ uid }] });
   const report = (...records) => world.json(`import ocsf - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`, records.join("\n"));
-  await world.sh(`proofline keys generate crm.key.pem
-    proofline collector register crm --key crm.key.pem --spiffe-id spiffe://proofline.local/admin --tenant acme --vantage target-observed ${REGISTRARS}`);
+  await world.sh(`proofline access keys generate crm.key.pem
+    proofline access collector register crm --key crm.key.pem --spiffe-id spiffe://proofline.local/admin --tenant acme --vantage target-observed ${REGISTRARS}`);
   await world.append([agent("seen").asks("get_booking")]);
   await report(access("support", "crm://bookings/7"), access("support", "crm://bookings/8"), access("shadow", HOSTILE));
   await walk(parent, "full", [["unasked", "/", /2 unasked of 3 .* 1 by unregistered agents/]]);

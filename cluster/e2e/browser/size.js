@@ -16,7 +16,7 @@ async function grow(world) {
     console.error(`round ${round + 1} of ${rounds}`);
   }
   await world.append([long.asks("read_other_booking")]);
-  await world.sh("proofline lineage --rule foreign-read --depth 0 --tenant acme --timeout 600");
+  await world.sh("proofline log query --rule foreign-read --tenant acme --timeout 600");
 }
 
 async function time(page, address, first) {

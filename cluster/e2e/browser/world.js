@@ -95,13 +95,13 @@ export class World {
         -CA tls/clients-root.pem -CAkey tls/clients-root.key.pem -keyout clients/${name}.key.pem -out clients/${name}.pem \
         -addext subjectAltName=URI:${id} -addext basicConstraints=critical,CA:FALSE -addext extendedKeyUsage=clientAuth
       cp keys/${name}.key.pem keys/${name}.locked.pem
-      PROOFLINE_PASSPHRASE='${PASSPHRASE}' proofline keys lock keys/${name}.locked.pem
-      for role in responder auditor; do proofline role grant ${id} $role --tenant acme ${ALICE}; done`);
+      PROOFLINE_PASSPHRASE='${PASSPHRASE}' proofline access keys lock keys/${name}.locked.pem
+      for role in responder auditor; do proofline access role grant ${id} $role --tenant acme ${ALICE}; done`);
   }
 
   collector(tenant) {
-    return this.sh(`proofline keys generate ${tenant}.key.pem
-      proofline collector register ${tenant}-gateway --key ${tenant}.key.pem --spiffe-id spiffe://proofline.local/admin \
+    return this.sh(`proofline access keys generate ${tenant}.key.pem
+      proofline access collector register ${tenant}-gateway --key ${tenant}.key.pem --spiffe-id spiffe://proofline.local/admin \
         --tenant ${tenant} --vantage gateway-observed ${ALICE}`);
   }
 
@@ -152,7 +152,7 @@ export class World {
 
   /** Every entry of the log, once all are published. */
   async entries() {
-    return (await this.sh("proofline tail --once --from 0 --output json")).trim().split("\n").map((line) => JSON.parse(line).core);
+    return (await this.sh("proofline log tail --once --from 0 --output json")).trim().split("\n").map((line) => JSON.parse(line).core);
   }
 
   /** Starts a person's console as the user service does. */

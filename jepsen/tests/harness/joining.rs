@@ -64,8 +64,8 @@ impl Machines {
         let mut command = Command::new("sh");
         // There is no user at the terminal: flags answer its prompts.
         let answers = match typed {
-            typed if typed.starts_with("proofline admit") => " --yes".to_owned(),
-            typed if typed.starts_with("proofline join answer") => format!(" --fingerprint {}", self.told[who]),
+            typed if typed.starts_with("proofline access admit") => " --yes".to_owned(),
+            typed if typed.starts_with("proofline access join answer") => format!(" --fingerprint {}", self.told[who]),
             _ => String::new(),
         };
         command.arg("-c").arg(format!("exec {}{answers}", typed.replace("/etc/proofline", ".")));
@@ -174,7 +174,7 @@ fn everybody_joins_by_the_commands_of_the_page() {
     let mut machines = Machines::new();
     fs::write(machines.home("gateway").join("event.json"), EVENT).unwrap();
     let founding = machines.type_section("A new ledger on empty machines");
-    machines.wait_for("a leader", || machines.start("alice", "proofline status").wait_with_output().unwrap().status.success());
+    machines.wait_for("a leader", || machines.start("alice", "proofline cluster status").wait_with_output().unwrap().status.success());
     let first_event = founding + machines.type_section("A collector, and its first event");
     assert!(first_event <= 15, "{first_event} commands up to the first event");
     assert_eq!(machines.type_section("Somebody who reads"), 4, "three of them are the reader's own");
@@ -182,7 +182,7 @@ fn everybody_joins_by_the_commands_of_the_page() {
     // What the keeper of the roots renews, a node takes without a restart.
     let certificate = machines.home("node-1").join("node-1.tls.pem");
     let before = fs::read_to_string(&certificate).unwrap();
-    machines.run("alice", "proofline-cluster certificates renew --ending-within 100 --profile .config/proofline/profile.toml");
+    machines.run("alice", "proofline ca renew --ending-within 100 --profile .config/proofline/profile.toml");
     machines.wait_for("the renewed certificate", || fs::read_to_string(&certificate).unwrap() != before);
     machines.run("ann", "proofline session list --tenant acme");
 
@@ -214,7 +214,7 @@ fn everybody_joins_by_the_commands_of_the_page() {
     }
     let output = waiting.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", fs::read_to_string(machines.home("bob").join("said")).unwrap());
-    let status = machines.start("bob", "proofline status").wait_with_output().unwrap();
+    let status = machines.start("bob", "proofline cluster status").wait_with_output().unwrap();
     let status = String::from_utf8_lossy(&status.stdout).into_owned();
     assert!(status.contains("node-4") && !status.contains("node-3") && status.contains("1 of 3 nodes"), "{status}");
 }

@@ -52,7 +52,7 @@ pub enum Command {
     #[command(
         subcommand,
         after_help = "Example:\n  proofline-node recover plan --config node-1.toml --profile auditor.toml --reason 'fire in rack 2' --out plan\n  \
-                      proofline log sign plan/order --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline cluster logs sign plan/order --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline-node recover begin --config node-1.toml --plan plan\n\ndocs/LOGS.md has all steps."
     )]
     Recover(RecoverCommand),

@@ -164,12 +164,12 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
         return refuse("the journal has changed since this plan was made, or the plan is older than 24 hours: plan again");
     }
     if order.signatures.len() < 2 {
-        return refuse(format!("two registrars must sign first: `proofline log sign {}`", plan.join(ORDER).display()));
+        return refuse(format!("two registrars must sign first: `proofline cluster logs sign {}`", plan.join(ORDER).display()));
     }
     if !peer_roots(config)?.is_disjoint(&notes.peer_roots) {
         return refuse(
             "peer_tls still trusts a root of the old nodes, so the lost machines could come back as peers. Give this node a \
-             new root and a certificate under it: `proofline-cluster certificates new-peer-root`",
+             new root and a certificate under it: `proofline ca new-peer-root`",
         );
     }
     let tree = SignedTree { size: TreeSize(loss.size), root: Hash::from_slice(&loss.root).ok_or_else(|| unreadable(ORDER))? };

@@ -120,7 +120,7 @@ fn compare_states(
         tracing::error!(
             node = new.node_id,
             log_index = new.applied_log_index,
-            "a member's state differs from this node's; run `proofline status`"
+            "a member's state differs from this node's; run `proofline cluster status`"
         );
     }
     diverged

@@ -65,7 +65,7 @@ fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
             let members: Vec<String> = config.members.iter().map(|member| member.node_id.to_string()).collect();
             format!("Its first start founds a new cluster of the nodes {}.", members.join(", "))
         }
-        InitMode::Join => format!("It waits to be added to its cluster: `proofline membership add {id}`."),
+        InitMode::Join => format!("It waits to be added to its cluster: `proofline cluster node add {id}`."),
     };
     format!(
         "{path} {done} for node {id} of {origin}. {next}\nUse this only for a node that has never run. If node {id} ran before and lost its \

@@ -33,8 +33,12 @@ impl TileArchiveReader {
     /// Calls `take` with each entry of a range and its index.
     pub(crate) fn each<E: From<io::Error>>(&self, range: Range<u64>, mut take: impl FnMut(u64, Bytes) -> Result<(), E>) -> Result<(), E> {
         if range.end > self.size {
-            let short =
-                format!("{} ends at {}, and the log at {}: run `proofline archive` again", self.directory.display(), self.size, range.end);
+            let short = format!(
+                "{} ends at {}, and the log at {}: run `proofline evidence archive export` again",
+                self.directory.display(),
+                self.size,
+                range.end
+            );
             return Err(io::Error::other(short).into());
         }
         for first in (range.start / WIDTH..range.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {

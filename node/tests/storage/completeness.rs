@@ -248,7 +248,7 @@ async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommit
 async fn a_leader_that_lies_about_the_map_stops_every_node_and_gets_no_cosignature() {
     for (failure, refused) in stops_at(|truth| v1::StateCommitment { map_root: vec![9; 32], ..truth }).await {
         assert!(
-            matches!(&failure, Failure::OtherMap { reason } if reason.contains("0909") && reason.contains("proofline replay")),
+            matches!(&failure, Failure::OtherMap { reason } if reason.contains("0909") && reason.contains("proofline evidence replay")),
             "{failure}"
         );
         assert_eq!(ExitCode::from(&failure) as u8, 15);

@@ -130,7 +130,9 @@ pub(crate) fn check_unsigned<'a>(
     checkpoint: &VerifiedCheckpoint,
 ) -> Result<(), BatchPartError> {
     if checkpoint.end.is_none() {
-        return Err(BatchPartError::Unsigned("the policy does not say that the log has ended; `proofline node policy` writes a new one"));
+        return Err(BatchPartError::Unsigned(
+            "the policy does not say that the log has ended; `proofline cluster trust-policy` writes a new one",
+        ));
     }
     if statements.all(|it| it.signature.is_empty()) { Ok(()) } else { Err(BatchPartError::Unsigned("a statement has one")) }
 }

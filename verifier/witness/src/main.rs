@@ -19,7 +19,7 @@ const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     name = "proofline-witness",
     version = VERSION,
     about = "Cosigns the checkpoints of logs, if they extend what it cosigned before",
-    after_help = "Example:\n  proofline keys generate witness.key.pem\n  proofline-witness --policy cluster.policy --name witness.example/w1 --key witness.key.pem --data witness --listen 127.0.0.1:7900\n\nIt prints its verifier key, for [[witnesses]] in the configuration of nodes, and for the policy of auditors. Keep the data directory:\na witness without it would cosign another history. The witness has no TLS, so it listens only on loopback: put a TLS proxy in front."
+    after_help = "Example:\n  proofline access keys generate witness.key.pem\n  proofline-witness --policy cluster.policy --name witness.example/w1 --key witness.key.pem --data witness --listen 127.0.0.1:7900\n\nIt prints its verifier key, for [[witnesses]] in the configuration of nodes, and for the policy of auditors. Keep the data directory:\na witness without it would cosign another history. The witness has no TLS, so it listens only on loopback: put a TLS proxy in front."
 )]
 struct Arguments {
     /// Policy file (C2SP tlog-policy) with the logs to cosign for

@@ -18,7 +18,7 @@ use crate::{arguments::GlobalOptions, connection::Connection, output::CommandOut
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Show the nodes; exit code 7 if one does not respond
-    #[command(after_help = "Example:\n  proofline status --output json")]
+    #[command(after_help = "Example:\n  proofline cluster status --output json")]
     Status,
     /// Add and remove nodes, and register and retire their keys
     #[command(subcommand)]

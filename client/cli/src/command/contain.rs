@@ -101,7 +101,7 @@ pub(crate) enum ContainCommand {
     #[command(flatten)]
     Stop(StopCommand),
     /// List the containments in force
-    #[command(after_help = "Example:\n  proofline containment list --tenant acme")]
+    #[command(after_help = "Example:\n  proofline contain list --tenant acme")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -111,7 +111,7 @@ pub(crate) enum ContainCommand {
         released: bool,
     },
     /// Follow every change of the containments as it is committed
-    #[command(after_help = "Example:\n  proofline containment watch --tenant acme --from 0 --output json")]
+    #[command(after_help = "Example:\n  proofline contain watch --tenant acme --from 0 --output json")]
     Watch {
         /// Tenant, or '*' for all
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -121,7 +121,7 @@ pub(crate) enum ContainCommand {
         from: u64,
     },
     /// Show what a containment stopped, what was carried out despite it, and who was notified
-    #[command(after_help = "Example:\n  proofline containment effect 7 --tenant acme")]
+    #[command(after_help = "Example:\n  proofline contain effect 7 --tenant acme")]
     Effect {
         /// Number of the containment
         id: u64,
@@ -131,7 +131,7 @@ pub(crate) enum ContainCommand {
     },
     /// Release a containment; takes two responder keys
     #[command(
-        after_help = "Example:\n  proofline containment release 7 --tenant acme --reason 'false alarm' --signer rita=rita.key.pem --signer sam=sam.key.pem"
+        after_help = "Example:\n  proofline contain release 7 --tenant acme --reason 'false alarm' --signer rita=rita.key.pem --signer sam=sam.key.pem"
     )]
     Release {
         /// Number of the containment

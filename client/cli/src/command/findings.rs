@@ -92,7 +92,7 @@ mod tests {
                 "",
                 "FINDING TIMES WHAT IT MEANS",
                 "mine 2 No refunds at night",
-                "built-in/contained 1 A containment was in force",
+                "built-in/contained 1 A containment was active",
                 "of-somebody-else 1",
             ]
         );

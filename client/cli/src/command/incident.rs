@@ -170,7 +170,7 @@ async fn scope(id: &str, tenant: String, to: Option<WindowBound>, purpose: Strin
     let known = contain::containments(&tenant, true, connection).await?;
     let keys = keys_of(tenant, known.into_iter().filter(|it| it.incident_id == id || taken_in.contains(&it.containment_id)));
     if [&keys.session, &keys.agent, &keys.credential, &keys.server].iter().all(|it| it.is_empty()) {
-        bail!("incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline containment list`)");
+        bail!("incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline contain list`)");
     }
     // A server has no downward edges: the sessions that used it are found upwards.
     let direction = if keys.server.is_empty() { DirectionName::Down } else { DirectionName::Both };

@@ -10,7 +10,7 @@ const QUESTIONS: [(&str, &str); 5] = [
     ("What touched this record?", "proofline log query --resource URI"),
     ("What was denied, and why?", "proofline log query --agent ID --verdict deny"),
     ("What did this session do?", "proofline session show ID"),
-    ("Is it stopped?", "proofline containment list"),
+    ("Is it stopped?", "proofline contain list"),
 ];
 
 /// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Commands to control agents", &["contain", "incident", "approval", "rules", "agent"]),
     ("Commands to send events", &["event", "payload"]),
     ("Commands to prove and verify", &["evidence"]),
-    ("Commands to administer", &["access", "cluster", "completions"]),
+    ("Commands to administer", &["access", "ca", "cluster", "completions"]),
 ];
 
 const WIDTH: usize = 100;

@@ -38,7 +38,7 @@ pub(crate) enum PayloadCommand {
     Commit(CommitArguments),
     /// Upload payloads that a collector's events commit to: the ledger then controls reading and erasure
     #[command(
-        after_help = "Examples:\n  proofline payload put run-42.payloads.jsonl --index 41 --collector gateway\n  proofline payload put payloads/run-42.jsonl --session run-42 --tenant acme --collector gateway\n\nThe files are those of `payload commit --keep` and of `import otlp --payloads`. --session finds the entries by the\ndigests, which needs the role AUDITOR."
+        after_help = "Examples:\n  proofline payload put run-42.payloads.jsonl --index 41 --collector gateway\n  proofline payload put payloads/run-42.jsonl --session run-42 --tenant acme --collector gateway\n\nThe files are those of `payload commit --keep` and of `event import otlp --payloads`. --session finds the entries by the\ndigests, which needs the role AUDITOR."
     )]
     Put(PutArguments),
     /// Read a payload, verify it against its entry, and write it to a file; the log records the read
@@ -46,11 +46,11 @@ pub(crate) enum PayloadCommand {
     Get(GetArguments),
     /// Destroy all payloads of a person or another principal on every node, for good; takes two registrars
     #[command(
-        after_help = "Example:\n  proofline payload erase --issuer https://idp.acme.example --subject 00u1 --tenant acme --ground 'request 7' --signer alice=alice.key.pem --signer bob=bob.key.pem\n\nEntries and proofs stay valid. A hold on anything of the subject defers the erasure (`proofline hold list`)."
+        after_help = "Example:\n  proofline payload erase --issuer https://idp.acme.example --subject 00u1 --tenant acme --ground 'request 7' --signer alice=alice.key.pem --signer bob=bob.key.pem\n\nEntries and proofs stay valid. A hold on anything of the subject defers the erasure (`proofline payload hold list`)."
     )]
     Erase(EraseArguments),
     /// Show whether a person's payloads are erased on each node; exit code 7 while an erasure is in progress
-    #[command(after_help = "Example:\n  proofline payload erasure --issuer https://idp.acme.example --subject 00u1 --tenant acme")]
+    #[command(after_help = "Example:\n  proofline payload status --issuer https://idp.acme.example --subject 00u1 --tenant acme")]
     Status(SubjectArguments),
     /// Protect payloads from erasure: legal holds
     #[command(subcommand)]
@@ -80,7 +80,7 @@ pub(crate) struct CommitArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct PutArguments {
-    /// Files that `payload commit --keep` or `import otlp --payloads` wrote
+    /// Files that `payload commit --keep` or `event import otlp --payloads` wrote
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Entry index of the event that commits to all of them

@@ -78,7 +78,7 @@ Example:
     /// List accesses that a target reported and that no allowed intent explains
     #[command(after_help = "\
 An intent explains an access if it has the same credential or session, names the same resource, and came shortly before it. \
-`proofline import ocsf` brings in the reports of targets.
+`proofline event import ocsf` brings in the reports of targets.
 
 Example:
   proofline review unasked --tenant acme --from 2026-11-01T00:00:00Z")]
@@ -104,7 +104,7 @@ Example:
         window: WindowArguments,
     },
     /// List intents that were allowed and have no outcome
-    #[command(after_help = "Example:\n  proofline unresolved --tenant acme --older-than 600")]
+    #[command(after_help = "Example:\n  proofline review unresolved --tenant acme --older-than 600")]
     Unresolved(unresolved::UnresolvedArguments),
 }
 

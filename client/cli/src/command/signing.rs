@@ -165,13 +165,15 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
         }
         ProofStatus::NotAllowed => format!(
             "{doubt}NOT CHECKED: your certificate may not read the entry; nothing suggests that the node is wrong. Ask someone with the role AUDITOR \
-             of '*' to run `proofline entry {index}`, or have it granted to you\n"
+             of '*' to run `proofline log show {index}`, or have it granted to you\n"
         ),
         ProofStatus::NotYet => format!(
             "acknowledged as entry {index}, without proof for now: checkpoints need both nodes, and pause until the new one is a member\n"
         ),
         ProofStatus::Unproven => {
-            format!("{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare the nodes with `proofline status`\n")
+            format!(
+                "{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare the nodes with `proofline cluster status`\n"
+            )
         }
     };
     let proven = match found {
@@ -195,7 +197,7 @@ fn write(command: &CommandFile, file: &Path) -> Result<CommandOutput> {
 /// Describes a command file, and the next step.
 pub(super) fn written(command: &CommandFile, file: &Path) -> CommandOutput {
     let next = if command.is_signed_by_enough() { "submit" } else { "sign" };
-    let text = format!("{}\nnext: proofline command {next} {}\n", command.text(), file.display());
+    let text = format!("{}\nnext: proofline access command {next} {}\n", command.text(), file.display());
     CommandOutput::new(crate::command_file::SCHEMA, command.json(), text)
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct OcsfEntry<'a> {
 }
 
 impl OcsfEntry<'_> {
-    /// Returns what names and dates one of the entry's lines. The JSON form of `tail --out` has the same members.
+    /// Returns what names and dates one of the entry's lines. The JSON form of `log tail --out` has the same members.
     pub(crate) fn stamp(&self, line: usize) -> Value {
         let LogEntry { index, committed_unix_ns, event, .. } = self.entry;
         let happened = event.as_ref().map(|it| it.observed_unix_ns).filter(|it| *it > 0).unwrap_or(*committed_unix_ns);
@@ -52,7 +52,7 @@ impl OcsfEntry<'_> {
         })
     }
 
-    /// Returns the events. Their number and order must stay as they are: `tail --out` resumes by counting them.
+    /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes by counting them.
     pub(crate) fn events(&self) -> Vec<Value> {
         let described = DecodedEntry::of(self.entry);
         let mut events = match (&self.entry.event, &self.entry.body) {

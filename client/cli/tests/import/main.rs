@@ -1,4 +1,4 @@
-//! `proofline import otlp --dry-run` as people call it: on files of every form, and on traces that real frameworks write.
+//! `proofline event import otlp --dry-run` as people call it: on files of every form, and on traces that real frameworks write.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod acceptance;

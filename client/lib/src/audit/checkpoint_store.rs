@@ -86,7 +86,7 @@ pub enum HeldError {
     /// The held checkpoint covers entries that did not survive, and the policy does not report all of them as lost.
     #[error(
         "ENTRIES ARE LOST: the checkpoint held in {path} has size {held}, the log survived up to size {last}, and the policy reports \
-         fewer entries as lost; tell the operators, and run `proofline node policy --out FILE` for a policy that reports them all"
+         fewer entries as lost; tell the operators, and run `proofline cluster trust-policy --out FILE` for a policy that reports them all"
     )]
     Lost {
         /// Size of the checkpoint that is held.

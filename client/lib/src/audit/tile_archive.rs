@@ -57,7 +57,7 @@ pub enum TileArchiveError {
         file: String,
     },
     /// A file does not match the entries.
-    #[error("{file} does not match the entries: it or the entries were changed; `proofline archive-check` shows which")]
+    #[error("{file} does not match the entries: it or the entries were changed; `proofline evidence archive check` shows which")]
     Differs {
         /// Its path, relative to the archive.
         file: String,

@@ -1,4 +1,4 @@
-"""`proofline tail --out`, as a validating pipeline and rsyslog read it."""
+"""`proofline log tail --out`, as a validating pipeline and rsyslog read it."""
 
 import base64
 import functools
@@ -76,7 +76,7 @@ def test_every_kind_of_entry_validates_and_says_what_was_decided(ledger, tmp_pat
     [answer] = [it for it in entries if it.get("api", {}).get("operation") == "resolve approval"]
     assert (answer["action"], answer["actor"]["user"]["uid"], answer["unmapped"]["intent_index"]) == ("Denied", "rita", str(first + 2))
     assert (entries[rejected]["status_id"], entries[rejected]["status_code"]) == (2, "SESSION_MISMATCH")
-    assert "other format" in ledger.run(f"proofline tail --once --out {tmp_path} --format json", code=2).stderr
+    assert "other format" in ledger.run(f"proofline log tail --once --out {tmp_path} --format json", code=2).stderr
 
 
 def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_path):
@@ -85,7 +85,7 @@ def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_p
     siem.touch()
     settings = (SUITE / "rsyslog.conf").read_text().replace("/var/log", str(tmp_path)).replace("/var/spool/rsyslog", str(tmp_path))
     (tmp_path / "rsyslog.conf").write_text(settings)
-    tail = f"proofline tail --out {out} --file-size 200K"
+    tail = f"proofline log tail --out {out} --file-size 200K"
     with ledger.beside(f"rsyslogd -n -iNONE -f {tmp_path}/rsyslog.conf", tmp_path / "rsyslog.log"):
         for turn in range(6):
             ledger.append(*[intent(f"k{turn}", "refund", "crm://" + "é" * (5000 if n == 0 else n)) for n in range(200)])
@@ -95,10 +95,10 @@ def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_p
         with ledger.beside(tail, tmp_path / "log"):
             last = ledger.append(intent("live", "read"))
             until(lambda: has(out, last))
-            assert "another `proofline tail`" in ledger.run(tail, code=1).stderr
+            assert "another `proofline log tail`" in ledger.run(tail, code=1).stderr
         ledger.run(f"{tail} --once")
         until(lambda: siem.stat().st_size >= len(written(out)))
-    ledger.run(f"proofline tail --once --out {tmp_path}/undisturbed")
+    ledger.run(f"proofline log tail --once --out {tmp_path}/undisturbed")
     assert written(tmp_path / "undisturbed").startswith(written(out))
     assert len(list(out.iterdir())) > 5
     assert sorted(siem.read_bytes().splitlines()) == sorted(written(out).splitlines())
@@ -115,22 +115,22 @@ def test_nothing_is_written_until_the_policy_trusts_a_checkpoint(ledger, tmp_pat
 
     index = ledger.append(intent("p", "read"))
     require("all", b"\4" + Ed25519PrivateKey.generate().public_key().public_bytes_raw())
-    ledger.run(f"proofline tail --once --out {out}", code=3)
-    with ledger.beside(f"proofline tail --out {out} --from {index}", log):
+    ledger.run(f"proofline log tail --once --out {out}", code=3)
+    with ledger.beside(f"proofline log tail --out {out} --from {index}", log):
         until(lambda: "waiting at entry" in log.read_text())
         assert written(out) == b""
         require("any", b"\6" + bytes(1312))
         until(lambda: has(out, index))
-    assert "ML-DSA-44" in ledger.run("proofline checkpoint").stderr
+    assert "ML-DSA-44" in ledger.run("proofline evidence checkpoint").stderr
     require("all", b"\6" + bytes(1312))
-    ledger.run("proofline checkpoint", code=3)
+    ledger.run("proofline evidence checkpoint", code=3)
     policy.write_text(trusting)
 
 
 def test_the_files_continue_over_an_outage_and_into_the_next_log(ledger, tmp_path):
     out, log = tmp_path / "out", tmp_path / "log"
     with Ledger(tmp_path / "cluster").running("--nodes 3") as other:
-        with other.beside(f"proofline --timeout 1 tail --out {out} --format json", log):
+        with other.beside(f"proofline --timeout 1 log tail --out {out} --format json", log):
             until(lambda: has(out, 1))
             other.run(f"proofline-cluster down --dir {other.root}")
             until(lambda: "waiting at entry" in log.read_text())
@@ -138,10 +138,10 @@ def test_the_files_continue_over_an_outage_and_into_the_next_log(ledger, tmp_pat
             other.json(f"log end --reason year {REGISTRARS}")
             last = other.append(intent("next", "read"))
             until(lambda: has(out, last))
-        other.run(f"proofline tail --once --out {out}")
-        other.run(f"proofline tail --once --out {tmp_path}/ocsf")
-        entries = [json.loads(line)["core"] for line in other.run("proofline tail --once --from 0 --output json").stdout.splitlines()]
+        other.run(f"proofline log tail --once --out {out}")
+        other.run(f"proofline log tail --once --out {tmp_path}/ocsf")
+        entries = [json.loads(line)["core"] for line in other.run("proofline log tail --once --from 0 --output json").stdout.splitlines()]
     in_files = [json.loads(line)["core"] for line in written(out).splitlines()]
     assert in_files == entries[: len(in_files)]
     assert len({it["metadata"]["log_name"] for it in valid(written(tmp_path / "ocsf"))}) == 2
-    assert "from this ledger" in ledger.run(f"proofline tail --once --out {out}", code=1).stderr
+    assert "from this ledger" in ledger.run(f"proofline log tail --once --out {out}", code=1).stderr

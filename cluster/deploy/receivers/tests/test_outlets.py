@@ -94,7 +94,7 @@ def test_the_official_libraries_verify_webhooks(ledger, receiver):
     with pytest.raises(WebhookVerificationError):
         WebhookAsymmetric("another", [public]).verify(signed["body"], signed["headers"])
     (keys / "old.secret").write_text("whsec_c2hvcnQ=")
-    assert "24 to 64 bytes" in ledger.run("proofline outlet list").stdout
+    assert "24 to 64 bytes" in ledger.run("proofline cluster outlet list").stdout
 
 
 @pytest.mark.parametrize("options", ["--key-id ssf", "--key-id hook --algorithm eddsa --subject complex"])

@@ -1,4 +1,4 @@
-"""`proofline import ocsf` and `proofline review unasked`."""
+"""`proofline event import ocsf` and `proofline review unasked`."""
 
 import gzip
 import json
@@ -82,7 +82,7 @@ def flattened(value, prefix=""):
 def test_other_forms_of_a_file_give_the_same_events(ledger, tmp_path):
     def dry_run(content, options=""):
         (tmp_path / "file").write_bytes(content)
-        return ledger.run(f"proofline import ocsf {tmp_path}/file --dry-run --subjects as-given {options}").stdout
+        return ledger.run(f"proofline event import ocsf {tmp_path}/file --dry-run --subjects as-given {options}").stdout
 
     one = record("ü", uid="run")
     clean = dry_run(lines(one).encode())

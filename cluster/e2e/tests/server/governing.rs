@@ -30,7 +30,7 @@ fn done(arguments: &[&str]) -> String {
     told(&output)
 }
 
-/// Runs `proofline membership`, and repeats it as an operator would while the leader changes.
+/// Runs `proofline cluster node`, and repeats it as an operator would while the leader changes.
 pub(crate) fn change_membership(world: &World, arguments: &[&str]) -> String {
     let (profile, until) = (world.plan().profile("admin"), Instant::now() + Duration::from_secs(60));
     loop {

@@ -41,7 +41,7 @@ async fn a_command_that_goes_twice_is_proven_twice_to_whoever_may_read_nothing()
     clerk(&world).await;
     let signer = format!("alice={}", world.plan().operator_key("alice").display());
     let grant = ["role", "grant", "spiffe://a.example/b", "auditor", "--tenant", "acme", "--signer", &signer, "--sign-to", "grant.command"];
-    expect(&run(&world, "clerk", &grant), DONE, "next: proofline command submit");
+    expect(&run(&world, "clerk", &grant), DONE, "next: proofline access command submit");
     let first = run(&world, "clerk", &["command", "submit", "grant.command"]);
     expect(&first, DONE, "proven in the tree");
     let text = told(&first);

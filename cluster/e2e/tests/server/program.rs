@@ -192,7 +192,7 @@ async fn a_cluster_that_is_up_says_how_it_is_until_it_is_down() {
     place.expect(&["status"], 1, &["there is no cluster in"]).await;
     place.expect(&["down"], 1, &["there is no cluster in"]).await;
     let (code, said) = place.run(&["up", "--nodes", "3"]).await;
-    assert!(code == Some(0) && said.contains("3 nodes are ready") && said.contains("proofline status"), "{said}");
+    assert!(code == Some(0) && said.contains("3 nodes are ready") && said.contains("proofline cluster status"), "{said}");
     place.type_what_is_printed(&said).await;
     assert_eq!(processes_of(&place.cluster()).len(), 4, "the nodes and the relay outlive the program that started them");
     place.expect(&["up"], 1, &["is running already"]).await;

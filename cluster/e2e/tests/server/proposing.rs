@@ -36,7 +36,7 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 const WITHIN: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// A governed cluster, and a collector with a profile, a key file and journals as `proofline join` leaves them.
+/// A governed cluster, and a collector with a profile, a key file and journals as `proofline access join` leaves them.
 struct Guarded {
     governed: Governed,
     key: PathBuf,

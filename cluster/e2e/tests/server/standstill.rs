@@ -282,7 +282,7 @@ async fn a_command_that_waits_for_a_majority_says_so_while_it_goes_on() {
     assert_eq!(answer.status.code(), Some(5), "{said}");
 }
 
-/// Lines that `proofline append` signs as one batch.
+/// Lines that `proofline event append` signs as one batch.
 const SIGNED_TOGETHER: usize = 256;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -335,9 +335,10 @@ impl Api {
         let is_kept = removed == RemovalMode::DemoteToLearner;
         match tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, is_kept)).await {
             Ok(changed) => changed.map(drop).map_err(changed_status),
-            Err(_) => {
-                Err(deadline_exceeded(Reason::FateUnknown, "the change is not committed yet: check it with `proofline status`".to_owned()))
-            }
+            Err(_) => Err(deadline_exceeded(
+                Reason::FateUnknown,
+                "the change is not committed yet: check it with `proofline cluster status`".to_owned(),
+            )),
         }
     }
 }

@@ -179,7 +179,7 @@ pub(super) fn leader_unreachable(leader: u64, status: &Status) -> Status {
 /// The leader acknowledged something that is not in this node's log.
 pub(super) fn contradicted(leader: u64) -> Status {
     let message = format!(
-        "the leader, node {leader}, acknowledged what is not in this node's log: the request may have succeeded; compare the nodes with `proofline status`"
+        "the leader, node {leader}, acknowledged what is not in this node's log: the request may have succeeded; compare the nodes with `proofline cluster status`"
     );
     StatusBuilder::new(Code::DeadlineExceeded, Reason::LeaderContradicted).retry(RETRY_DELAY).status(message)
 }

@@ -42,7 +42,7 @@ impl Backup {
         let paths = (0..).map(|log| root.join(logs::backup_head(log))).take_while(|path| path.exists());
         let heads: Vec<_> = paths.map(|path| decoded(&path)).collect::<Result<_, _>>()?;
         if heads.is_empty() {
-            return refuse(format!("{} is not a backup, or `proofline backup` never finished there", root.display()));
+            return refuse(format!("{} is not a backup, or `proofline cluster backup` never finished there", root.display()));
         }
         Ok(Self { root: root.to_owned(), heads })
     }

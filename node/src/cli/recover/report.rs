@@ -25,8 +25,8 @@ pub(super) fn planned(origin: &str, loss: &Loss, known: &KnownCheckpoints, commi
     let nodes: Vec<_> = loss.lost_nodes.iter().map(ToString::to_string).collect();
     lines.push(format!("Nodes that are given up for good: {}.\n", if nodes.is_empty() { "none".to_owned() } else { nodes.join(", ") }));
     lines.push(format!(
-        "The log has not changed. To go on, within 24 hours and with this node stopped:\n  1. two registrars: proofline log sign {0}/order \
-         --signer ID=KEY\n  2. a new root for the peers: proofline-cluster certificates new-peer-root\n  3. proofline-node recover begin --config FILE --plan {0}",
+        "The log has not changed. To go on, within 24 hours and with this node stopped:\n  1. two registrars: proofline cluster logs sign {0}/order \
+         --signer ID=KEY\n  2. a new root for the peers: proofline ca new-peer-root\n  3. proofline-node recover begin --config FILE --plan {0}",
         out.display()
     ));
     lines.join("\n")
@@ -35,7 +35,7 @@ pub(super) fn planned(origin: &str, loss: &Loss, known: &KnownCheckpoints, commi
 fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
     let lost = loss.lost();
     if lost.is_empty() && loss.from_backup {
-        let denied = "The new log denies every action until two responders run `proofline log confirm`.";
+        let denied = "The new log denies every action until two responders run `proofline cluster logs confirm`.";
         return vec![format!("LOST: whatever followed the backup, from entry {} on, and all payloads. {denied}", loss.size)];
     }
     if lost.is_empty() {
@@ -43,7 +43,7 @@ fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
         return vec![format!("No entry is known to be lost. {more}")];
     }
     let mut lines = vec![format!(
-        "LOST: {} entries, {} to {}, and any after them. The new log denies every action until two responders run `proofline log confirm`.",
+        "LOST: {} entries, {} to {}, and any after them. The new log denies every action until two responders run `proofline cluster logs confirm`.",
         lost.end - lost.start,
         lost.start,
         lost.end - 1
@@ -70,11 +70,13 @@ fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
 }
 
 pub(super) fn begun(successor: &str, loss: &Loss) -> String {
-    let mut steps = vec!["start this node", "give readers and witnesses a new policy: proofline node policy"];
+    let mut steps = vec!["start this node", "give readers and witnesses a new policy: proofline cluster trust-policy"];
     if loss.from_backup || !loss.lost().is_empty() {
-        steps.push("every action is denied: repeat lost revocations, containments, holds and erasures, then run proofline log confirm");
+        steps.push(
+            "every action is denied: repeat lost revocations, containments, holds and erasures, then run proofline cluster logs confirm",
+        );
     }
-    steps.push("add two nodes with new ids, because one disk now holds everything: proofline join node, proofline admit");
+    steps.push("add two nodes with new ids, because one disk now holds everything: proofline access join node, proofline access admit");
     let steps: Vec<_> = (1..).zip(steps).map(|(number, step)| format!("  {number}. {step}")).collect();
     format!("This node is the only member of {successor}. Next:\n{}", steps.join("\n"))
 }

@@ -1,4 +1,4 @@
-//! `proofline admit`: issues certificates and registrations for people, collectors and nodes.
+//! `proofline access admit`: issues certificates and registrations for people, collectors and nodes.
 
 mod commands;
 mod new_log;
@@ -30,9 +30,9 @@ registrar, from the profile or --signer. If a registration takes two registrars,
 command. Once everything is signed, the command writes the answer next to the request. Tell its fingerprint by phone or in person.
 
 Examples:
-  proofline admit gateway.request ann.request --roots ./roots
-  proofline admit node-4.request --roots ./roots --in-place-of 3
-  proofline admit *.request --roots ./roots --new-log ledger.example/agents";
+  proofline access admit gateway.request ann.request --roots ./roots
+  proofline access admit node-4.request --roots ./roots --in-place-of 3
+  proofline access admit *.request --roots ./roots --new-log ledger.example/agents";
 
 #[derive(Debug, Args)]
 #[command(after_help = ADMIT_HELP)]
@@ -40,7 +40,7 @@ pub(crate) struct AdmitArguments {
     /// Request files
     #[arg(required = true, value_name = "REQUEST")]
     pub(crate) requests: Vec<PathBuf>,
-    /// Directory of the root keys; without it, their keeper must first run `proofline-cluster certificates sign`
+    /// Directory of the root keys; without it, their keeper must first run `proofline ca sign`
     #[arg(long, env = "PROOFLINE_ROOTS", value_name = "DIR")]
     pub(crate) roots: Option<PathBuf>,
     /// Days that the certificates are valid
@@ -105,7 +105,7 @@ fn certify(files: &mut [RequestFile], arguments: &AdmitArguments) -> Result<()> 
     }
     let Some(roots) = &arguments.roots else {
         bail!(
-            "{} has no certificates yet: give the directory of the root keys as --roots, or have their keeper run `proofline-cluster certificates sign`",
+            "{} has no certificates yet: give the directory of the root keys as --roots, or have their keeper run `proofline ca sign`",
             files.iter().find(|it| is_missing(it)).map(|it| it.path.display().to_string()).unwrap_or_default()
         );
     };
@@ -137,7 +137,7 @@ fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
             [asked.request.name.clone(), answer.display().to_string(), fingerprint.to_string()]
         }
         AdmissionResult::Pending { whom } => {
-            [asked.request.name.clone(), asked.path.display().to_string(), format!("goes to {whom}: proofline admit")]
+            [asked.request.name.clone(), asked.path.display().to_string(), format!("goes to {whom}: proofline access admit")]
         }
     };
     let mut text = table(["NAME", "FILE", "FINGERPRINT"], asked.iter().zip(outcomes).map(row));

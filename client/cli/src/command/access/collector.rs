@@ -1,4 +1,4 @@
-//! `proofline collector`
+//! `proofline access collector`
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -19,11 +19,13 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectorCommand {
     /// Register a collector, or replace its key and scope
-    #[command(after_help = "Example:\n  proofline collector register gateway --key gateway.key.pem \
+    #[command(after_help = "Example:\n  proofline access collector register gateway --key gateway.key.pem \
         --spiffe-id spiffe://acme.example/collector/gateway --tenant acme --vantage gateway-observed --signer alice=alice.key.pem")]
     Register(Box<CollectorRegistration>),
     /// Revoke a collector: the ledger then rejects everything that it signs
-    #[command(after_help = "Example:\n  proofline collector revoke gateway --reason 'host compromised' --signer alice=alice.key.pem")]
+    #[command(
+        after_help = "Example:\n  proofline access collector revoke gateway --reason 'host compromised' --signer alice=alice.key.pem"
+    )]
     Revoke {
         /// Collector id
         id: String,
@@ -34,14 +36,14 @@ pub(crate) enum CollectorCommand {
         signing: SigningArguments,
     },
     /// List collectors
-    #[command(after_help = "Examples:\n  proofline collector list\n  proofline collector list --tenant acme")]
+    #[command(after_help = "Examples:\n  proofline access collector list\n  proofline access collector list --tenant acme")]
     List {
         /// List only collectors of this tenant [default: all, which needs a role for all tenants]
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
     },
     /// Show the newest batch of a lane; needs the collector's own certificate
-    #[command(after_help = "Example:\n  proofline collector head gateway --lane 0")]
+    #[command(after_help = "Example:\n  proofline access collector head gateway --lane 0")]
     Head {
         /// Collector id
         id: String,

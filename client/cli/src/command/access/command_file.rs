@@ -1,4 +1,4 @@
-//! `proofline command`
+//! `proofline access command`
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Write as _},
@@ -22,13 +22,13 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum CommandFileCommand {
     /// Show a command and who has signed it
-    #[command(after_help = "Example:\n  proofline command show node-4.command")]
+    #[command(after_help = "Example:\n  proofline access command show node-4.command")]
     Show {
         /// File that --sign-to wrote
         file: PathBuf,
     },
     /// Show a command, and add your signature; works offline
-    #[command(after_help = "Example:\n  proofline command sign node-4.command --signer bob=bob.key.pem")]
+    #[command(after_help = "Example:\n  proofline access command sign node-4.command --signer bob=bob.key.pem")]
     Sign {
         /// File that --sign-to wrote; your signature is added to it
         file: PathBuf,
@@ -40,7 +40,7 @@ pub(crate) enum CommandFileCommand {
         yes: bool,
     },
     /// Submit a command that has all its signatures
-    #[command(after_help = "Example:\n  proofline command submit node-4.command")]
+    #[command(after_help = "Example:\n  proofline access command submit node-4.command")]
     Submit {
         /// File that --sign-to wrote
         file: PathBuf,
@@ -78,7 +78,10 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
 
 /// Shows the command and prompts for a confirmation.
 fn confirm(command: &CommandFile, signer: &SignerFile) -> Result<()> {
-    ensure!(io::stdin().is_terminal(), "no terminal to confirm on: check the command with `proofline command show`, then give --yes");
+    ensure!(
+        io::stdin().is_terminal(),
+        "no terminal to confirm on: check the command with `proofline access command show`, then give --yes"
+    );
     anstream::eprint!("{}\nSign this as {}? [y/N] ", command.text(), proofline_verifier::escape(&signer.operator_id));
     io::stderr().flush()?;
     let mut answer = String::new();

@@ -1,4 +1,4 @@
-//! `proofline join`: creates the keys and the request, and installs the answer.
+//! `proofline access join`: creates the keys and the request, and installs the answer.
 
 pub(crate) mod arguments;
 mod node;
@@ -78,7 +78,7 @@ fn create_request(name: &str, wants: RequestedIdentity, paths: JoinPaths, usual:
         ("fingerprint", fingerprint.clone()),
         ("keys", directory.display().to_string()),
     ]);
-    text.push_str("\nnext: send the request to a registrar. When you have the answer, run: proofline join answer\n");
+    text.push_str("\nnext: send the request to a registrar. When you have the answer, run: proofline access join answer\n");
     let json = json!({
         "request": out.display().to_string(),
         "summary": request.summary(),
@@ -174,7 +174,7 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
     profile.extend(toml::Table::try_from(&own)?);
     write_private(&path, toml::to_string(&profile)?)?;
     let next = match &answer.wants {
-        RequestedIdentity::Collector { .. } => "proofline append -",
+        RequestedIdentity::Collector { .. } => "proofline event append -",
         RequestedIdentity::Person { serves_at: Some(_), .. } => {
             "proofline-node serve-log --config FILE, with the profile's [tls] as its [client_tls]"
         }

@@ -1,4 +1,4 @@
-//! `proofline keys`
+//! `proofline access keys`
 
 use std::{
     io::Write as _,
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
     /// Make a new Ed25519 key that only its owner can read
-    #[command(after_help = "Example:\n  proofline keys generate gateway.key.pem")]
+    #[command(after_help = "Example:\n  proofline access keys generate gateway.key.pem")]
     Generate {
         /// New key file
         file: PathBuf,
@@ -30,13 +30,13 @@ pub(crate) enum KeysCommand {
         passphrase: bool,
     },
     /// Encrypt a key with a new passphrase; the console signs only with such a key
-    #[command(after_help = "Example:\n  proofline keys lock rita.key.pem")]
+    #[command(after_help = "Example:\n  proofline access keys lock rita.key.pem")]
     Lock {
         /// Key file, which is replaced
         file: PathBuf,
     },
     /// Show the public half of a key
-    #[command(after_help = "Example:\n  proofline keys show gateway.key.pem")]
+    #[command(after_help = "Example:\n  proofline access keys show gateway.key.pem")]
     Show {
         /// Key file
         file: PathBuf,

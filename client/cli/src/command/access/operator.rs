@@ -1,4 +1,4 @@
-//! `proofline operator`
+//! `proofline access operator`
 
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
@@ -19,7 +19,7 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Debug, Subcommand)]
 pub(crate) enum OperatorCommand {
     /// Register an operator's signing key, or replace the key and its roles
-    #[command(after_help = "Example:\n  proofline operator register carol --public-key 3d40... --role registrar \
+    #[command(after_help = "Example:\n  proofline access operator register carol --public-key 3d40... --role registrar \
         --signer alice=alice.key.pem --signer bob=bob.key.pem")]
     Register {
         /// Operator id
@@ -36,7 +36,7 @@ pub(crate) enum OperatorCommand {
         signing: SigningArguments,
     },
     /// Revoke an operator's signing key
-    #[command(after_help = "Example:\n  proofline operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
+    #[command(after_help = "Example:\n  proofline access operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
     Revoke {
         /// Operator id
         id: String,
@@ -47,7 +47,7 @@ pub(crate) enum OperatorCommand {
         signing: SigningArguments,
     },
     /// List the operators with the roles of their signing keys
-    #[command(after_help = "Example:\n  proofline operator list")]
+    #[command(after_help = "Example:\n  proofline access operator list")]
     List,
 }
 

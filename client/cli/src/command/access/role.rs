@@ -1,4 +1,4 @@
-//! `proofline role`
+//! `proofline access role`
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -19,13 +19,17 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleCommand {
     /// Grant a role to a client certificate; it decides what the holder may call
-    #[command(after_help = "Example:\n  proofline role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    #[command(
+        after_help = "Example:\n  proofline access role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem"
+    )]
     Grant(RoleArguments),
     /// Revoke a role of a client certificate
-    #[command(after_help = "Example:\n  proofline role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    #[command(
+        after_help = "Example:\n  proofline access role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem"
+    )]
     Revoke(RoleArguments),
-    /// List the roles of client certificates. `collector list` shows the collectors
-    #[command(after_help = "Example:\n  proofline role list")]
+    /// List the roles of client certificates. `access collector list` shows the collectors
+    #[command(after_help = "Example:\n  proofline access role list")]
     List,
 }
 

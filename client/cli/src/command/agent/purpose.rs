@@ -1,4 +1,4 @@
-//! `proofline purpose`
+//! `proofline agent purpose`
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,11 +32,11 @@ pub(crate) enum ClassificationName {
 pub(crate) enum PurposeCommand {
     /// Declare what agents may do under this purpose, or replace the declaration
     #[command(
-        after_help = "Example:\n  proofline purpose declare refunds --tenant acme --tool lookup --tool refund --resource 'crm://orders/*' \\\n      --classification-max confidential --valid-days 90 --signer alice=alice.key.pem"
+        after_help = "Example:\n  proofline agent purpose declare refunds --tenant acme --tool lookup --tool refund --resource 'crm://orders/*' \\\n      --classification-max confidential --valid-days 90 --signer alice=alice.key.pem"
     )]
     Declare(Box<PurposeArguments>),
     /// List the declared purposes
-    #[command(after_help = "Example:\n  proofline purpose list --tenant acme")]
+    #[command(after_help = "Example:\n  proofline agent purpose list --tenant acme")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]

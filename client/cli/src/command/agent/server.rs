@@ -1,4 +1,4 @@
-//! `proofline server`
+//! `proofline agent server`
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -20,11 +20,11 @@ const PAGE_SIZE: u32 = 500;
 pub(crate) enum ServerCommand {
     /// Register an MCP server; rules may still object to one without --approved
     #[command(
-        after_help = "Example:\n  proofline server register mcp-files --tenant acme --approved --business-owner ops --technical-owner it --signer alice=alice.key.pem"
+        after_help = "Example:\n  proofline agent server register mcp-files --tenant acme --approved --business-owner ops --technical-owner it --signer alice=alice.key.pem"
     )]
     Register(Box<ServerArguments>),
     /// List MCP servers, also unregistered ones that events name
-    #[command(after_help = "Example:\n  proofline server list --tenant acme")]
+    #[command(after_help = "Example:\n  proofline agent server list --tenant acme")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]

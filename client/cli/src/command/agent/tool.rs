@@ -1,4 +1,4 @@
-//! `proofline tool`
+//! `proofline agent tool`
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -19,7 +19,7 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Debug, Subcommand)]
 pub(crate) enum ToolCommand {
     /// List tools and their definitions; marks those whose newest definition is not approved
-    #[command(after_help = "Example:\n  proofline tool list --tenant acme --drifted")]
+    #[command(after_help = "Example:\n  proofline agent tool list --tenant acme --drifted")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -30,12 +30,12 @@ pub(crate) enum ToolCommand {
     },
     /// Approve one definition of a tool, and no other
     #[command(
-        after_help = "Example:\n  proofline tool pin query 3d40...9f --server crm --tenant acme --reason 'release 4 reviewed' --signer alice=alice.key.pem"
+        after_help = "Example:\n  proofline agent tool pin query 3d40...9f --server crm --tenant acme --reason 'release 4 reviewed' --signer alice=alice.key.pem"
     )]
     Pin(PinArguments),
     /// Approve one more definition of a tool
     #[command(
-        after_help = "Example:\n  proofline tool accept query 71ac...02 --server crm --tenant acme --reason 'canary of release 5' --signer alice=alice.key.pem"
+        after_help = "Example:\n  proofline agent tool accept query 71ac...02 --server crm --tenant acme --reason 'canary of release 5' --signer alice=alice.key.pem"
     )]
     Accept(PinArguments),
 }
@@ -44,7 +44,7 @@ pub(crate) enum ToolCommand {
 pub(crate) struct PinArguments {
     /// Name of the tool
     tool: String,
-    /// SHA-256 of the definition, as in `tool list`: 64 hex digits
+    /// SHA-256 of the definition, as in `agent tool list`: 64 hex digits
     #[arg(value_parser = digest)]
     definition: [u8; 32],
     /// MCP server of the tool [default: none]

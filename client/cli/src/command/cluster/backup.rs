@@ -1,4 +1,4 @@
-//! `proofline backup`: everything that a new cluster needs to continue.
+//! `proofline cluster backup`: everything that a new cluster needs to continue.
 
 use std::path::PathBuf;
 
@@ -23,8 +23,10 @@ use crate::{
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline backup /srv/backup --purpose nightly\n  proofline backup /srv/backup --check\n\n\
-                        docs/BACKUP.md says how to restore it.")]
+#[command(
+    after_help = "Example:\n  proofline cluster backup /srv/backup --purpose nightly\n  proofline cluster backup /srv/backup --check\n\n\
+                        docs/BACKUP.md says how to restore it."
+)]
 pub(crate) struct BackupArguments {
     /// Directory of the backup, created if missing
     directory: PathBuf,
@@ -110,7 +112,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
 /// Works offline.
 fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
-    ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline backup` wrote");
+    ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline cluster backup` wrote");
     let global = GlobalOptions { profile: global.profile.clone().or_else(identity::profile), ..global.clone() };
     let has_policy = arguments.policy.is_some() || global.profile.is_some();
     let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), &global)).transpose()?;
@@ -119,7 +121,7 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     bar.finish_and_clear();
     let found = found?;
 
-    let repair = format!("repair it with `proofline backup {directory} --reread all`");
+    let repair = format!("repair it with `proofline cluster backup {directory} --reread all`");
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
     } else if !found.missing.is_empty() {

@@ -1,4 +1,4 @@
-//! `proofline genesis`
+//! `proofline cluster genesis`
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 const GENESIS_HELP: &str = "\
-The plan is a TOML file with public keys only; `proofline keys show FILE` prints one.
+The plan is a TOML file with public keys only; `proofline access keys show FILE` prints one.
 
   origin         = \"ledger.example/agents\"     # name of the log; permanent
   log_public_key = \"8a88...\"                   # 64 hex digits
@@ -48,7 +48,7 @@ The plan is a TOML file with public keys only; `proofline keys show FILE` prints
   tenant     = \"*\"
 
 Example:
-  proofline genesis create genesis.toml --out genesis.bin --policy ledger.policy
+  proofline cluster genesis create genesis.toml --out genesis.bin --policy ledger.policy
   sha256sum genesis.bin                        # must be identical on every node";
 
 #[derive(Debug, Subcommand)]
@@ -66,7 +66,7 @@ pub(crate) enum GenesisCommand {
         policy: Option<PathBuf>,
     },
     /// Show the content of a genesis file
-    #[command(after_help = "Example:\n  proofline genesis show genesis.bin")]
+    #[command(after_help = "Example:\n  proofline cluster genesis show genesis.bin")]
     Show {
         /// Genesis file
         file: PathBuf,

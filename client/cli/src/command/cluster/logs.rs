@@ -21,15 +21,15 @@ use crate::{
 };
 
 pub(crate) const UNCONFIRMED: &str =
-    "\nENTRIES WERE LOST: every action is denied until two people with responder keys run `proofline log confirm`\n";
+    "\nENTRIES WERE LOST: every action is denied until two people with responder keys run `proofline cluster logs confirm`\n";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogsCommand {
     /// List the logs: how each one ended, and who serves it
-    #[command(after_help = "Example:\n  proofline log list")]
+    #[command(after_help = "Example:\n  proofline cluster logs list")]
     List,
     /// Have the nodes make the key of the next log, and print it for witnesses; exit code 7 while a node or witness is not ready
-    #[command(after_help = "Examples:\n  proofline log prepare\n  proofline log prepare --log-key 9f3a61c0...")]
+    #[command(after_help = "Examples:\n  proofline cluster logs prepare\n  proofline cluster logs prepare --log-key 9f3a61c0...")]
     Prepare {
         /// Public key that an earlier run printed [default: make a new key]
         #[arg(long, value_name = "HEX", value_parser = log_key)]
@@ -37,20 +37,20 @@ pub(crate) enum LogsCommand {
     },
     /// End the log; a successor with a new key inherits everything that is in force. Takes two registrars
     #[command(after_help = "This cannot be undone. Programs of the first release can neither write to the successor nor read it.\n\n\
-        Examples:\n  proofline log end --reason 'year 2027' --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
-        proofline log end --reason 'year 2027' --log-key 9f3a61c0... --sign-to end.command")]
+        Examples:\n  proofline cluster logs end --reason 'year 2027' --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+        proofline cluster logs end --reason 'year 2027' --log-key 9f3a61c0... --sign-to end.command")]
     End {
         /// Reason, recorded in both logs
         #[arg(long)]
         reason: String,
-        /// Public key that `log prepare` printed [default: make a new key]
+        /// Public key that `cluster logs prepare` printed [default: make a new key]
         #[arg(long, value_name = "HEX", value_parser = log_key)]
         log_key: Option<[u8; 32]>,
         #[command(flatten)]
         signing: SigningArguments,
     },
     /// Sign the order that `proofline-node recover plan` wrote after a majority was lost; needs no node and no profile
-    #[command(after_help = "Example:\n  proofline log sign plan/order --signer alice=alice.key.pem")]
+    #[command(after_help = "Example:\n  proofline cluster logs sign plan/order --signer alice=alice.key.pem")]
     Sign {
         /// Order file; the signatures are added to it
         file: PathBuf,
@@ -63,7 +63,7 @@ pub(crate) enum LogsCommand {
     },
     /// Show what is in force after entries were lost, and allow actions again. Takes two responder keys
     #[command(after_help = "First repeat the revocations, containments, holds and erasures that were lost.\n\n\
-        Example:\n  proofline log confirm --reason 'checked against the tickets' --signer rita=rita.key.pem --sign-to confirm.command")]
+        Example:\n  proofline cluster logs confirm --reason 'checked against the tickets' --signer rita=rita.key.pem --sign-to confirm.command")]
     Confirm {
         /// What was checked, recorded in the log
         #[arg(long)]
@@ -87,7 +87,7 @@ pub(super) async fn run(command: LogsCommand, connect: impl FnOnce() -> Result<C
 }
 
 fn log_key(text: &str) -> Result<[u8; 32], &'static str> {
-    hex::FromHex::from_hex(text).map_err(|_| "expected the 64 hex digits that `proofline log prepare` printed")
+    hex::FromHex::from_hex(text).map_err(|_| "expected the 64 hex digits that `proofline cluster logs prepare` printed")
 }
 
 fn verifier_key(origin: &str, public_key: &[u8]) -> Result<String> {
@@ -141,7 +141,7 @@ async fn list(connection: &Connection) -> Result<CommandOutput> {
     let unconfirmed = answers.iter().any(|(_, answer)| answer.unconfirmed && answer.logs.len() == all.len());
     let text = texts.join("\n") + if unconfirmed { UNCONFIRMED } else { "" } + "\n";
     let answer = CommandOutput::new("proofline.logs/v1", json!({ "logs": json, "unconfirmed": unconfirmed }), text);
-    Ok(answer.with_unproven("this list is the word of the nodes; `proofline node policy` verifies it"))
+    Ok(answer.with_unproven("this list is the word of the nodes; `proofline cluster trust-policy` verifies it"))
 }
 
 fn describe(log: &v1::LogSummary, served_by: &[&str]) -> Result<(String, Value)> {

@@ -17,7 +17,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum MembershipCommand {
     /// Add a node: it catches up and fetches payloads before it votes. Register its key first
     #[command(
-        after_help = "Example:\n  proofline membership add 4 --peer-address node-4.example:7400 --client-address node-4.example:7443"
+        after_help = "Example:\n  proofline cluster node add 4 --peer-address node-4.example:7400 --client-address node-4.example:7443"
     )]
     Add {
         /// Raft id of the node: one that no node ever had
@@ -40,7 +40,7 @@ pub(crate) enum MembershipCommand {
         lose_payloads: bool,
     },
     /// Remove nodes, once the others have their payloads. Then stop each, and retire its key
-    #[command(after_help = "Example:\n  proofline membership remove 3")]
+    #[command(after_help = "Example:\n  proofline cluster node remove 3")]
     Remove {
         /// Raft ids of the nodes
         #[arg(required = true, value_name = "NODE_ID")]

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeKeyCommand {
     /// Register the key of a node, which then cosigns checkpoints
-    #[command(after_help = "Example:\n  proofline node register ledger.example/node-4 --node-id 4 --public-key 5c11... \\
+    #[command(after_help = "Example:\n  proofline cluster node register ledger.example/node-4 --node-id 4 --public-key 5c11... \\
         --signer alice=alice.key.pem --sign-to node-4.command")]
     Register {
         /// Name on its cosignatures, as in trust policies
@@ -28,7 +28,9 @@ pub(crate) enum NodeKeyCommand {
         signing: SigningArguments,
     },
     /// Retire the key of a node: its cosignatures no longer count
-    #[command(after_help = "Example:\n  proofline node retire 3 --reason 'disk lost' --signer alice=a.pem --sign-to retire-3.command")]
+    #[command(
+        after_help = "Example:\n  proofline cluster node retire 3 --reason 'disk lost' --signer alice=a.pem --sign-to retire-3.command"
+    )]
     Retire {
         /// Raft id of the node
         node_id: u64,

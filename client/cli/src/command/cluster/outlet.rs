@@ -1,4 +1,4 @@
-//! `proofline outlet`
+//! `proofline cluster outlet`
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ const PAGE_SIZE: u32 = 1_000;
 #[derive(Debug, Subcommand)]
 pub(crate) enum OutletCommand {
     /// Make a key file, to copy into the outlet keys directory of every node
-    #[command(after_help = "Example:\n  proofline outlet key outlets/ssf-2026.key.pem --kind rsa")]
+    #[command(after_help = "Example:\n  proofline cluster outlet key outlets/ssf-2026.key.pem --kind rsa")]
     Key {
         /// New file, named <KEY_ID>.key.pem, or <KEY_ID>.secret for a shared secret
         file: PathBuf,
@@ -34,7 +34,7 @@ pub(crate) enum OutletCommand {
     #[command(subcommand)]
     Register(OutletRegistration),
     /// List outlets, with waiting messages and nodes that cannot send
-    #[command(after_help = "Example:\n  proofline outlet list --tenant acme")]
+    #[command(after_help = "Example:\n  proofline cluster outlet list --tenant acme")]
     List {
         /// Tenant, or '*' for all
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -42,7 +42,7 @@ pub(crate) enum OutletCommand {
     },
     /// List the deliveries of an outlet or of a containment
     #[command(
-        after_help = "Example:\n  proofline outlet deliveries idp --tenant acme\n  proofline outlet deliveries --containment 7 --tenant acme"
+        after_help = "Example:\n  proofline cluster outlet deliveries idp --tenant acme\n  proofline cluster outlet deliveries --containment 7 --tenant acme"
     )]
     Deliveries {
         /// Id of the outlet
@@ -56,11 +56,11 @@ pub(crate) enum OutletCommand {
         tenant: String,
     },
     /// Resume a paused outlet, or one that was disabled because its endpoint was gone
-    #[command(after_help = "Example:\n  proofline outlet resume idp --reason 'new token' --signer alice=alice.key.pem")]
+    #[command(after_help = "Example:\n  proofline cluster outlet resume idp --reason 'new token' --signer alice=alice.key.pem")]
     Resume(OutletChange),
     /// Send a Shared Signals verification event to test delivery
     #[command(
-        after_help = "Example:\n  proofline outlet verify idp --reason 'new receiver' --signer alice=alice.key.pem\n  proofline outlet deliveries idp --tenant acme"
+        after_help = "Example:\n  proofline cluster outlet verify idp --reason 'new receiver' --signer alice=alice.key.pem\n  proofline cluster outlet deliveries idp --tenant acme"
     )]
     Verify {
         /// Id of the outlet
@@ -75,7 +75,9 @@ pub(crate) enum OutletCommand {
         signing: SigningArguments,
     },
     /// Remove an outlet and its waiting messages; takes two registrars
-    #[command(after_help = "Example:\n  proofline outlet remove idp --reason replaced --signer alice=a.pem --sign-to remove-idp.command")]
+    #[command(
+        after_help = "Example:\n  proofline cluster outlet remove idp --reason replaced --signer alice=a.pem --sign-to remove-idp.command"
+    )]
     Remove(OutletChange),
 }
 
@@ -101,7 +103,7 @@ pub(crate) enum KeyKind {
 pub(crate) enum OutletRegistration {
     /// A push stream of Shared Signals: signed CAEP events
     #[command(
-        after_help = "Example:\n  proofline outlet register stream idp --tenant acme --issuer https://ledger.example --audience https://idp.example/ssf \\
+        after_help = "Example:\n  proofline cluster outlet register stream idp --tenant acme --issuer https://ledger.example --audience https://idp.example/ssf \\
     --endpoint https://idp.example/ssf/push --key-id ssf-2026 --bearer --signer alice=alice.key.pem --sign-to idp.command"
     )]
     Stream {
@@ -125,9 +127,9 @@ pub(crate) enum OutletRegistration {
     },
     /// A webhook as Standard Webhooks defines it
     #[command(
-        after_help = "Examples:\n  proofline outlet register webhook on-call --tenant acme --endpoint https://pager.example/proofline --key-id hook-2026 \\
+        after_help = "Examples:\n  proofline cluster outlet register webhook on-call --tenant acme --endpoint https://pager.example/proofline --key-id hook-2026 \\
     --approvals --findings-from high --signer alice=alice.key.pem --sign-to on-call.command
-  proofline outlet register webhook gateway --tenant acme --endpoint https://gateway.example/proofline --key-id hook-2026 \\
+  proofline cluster outlet register webhook gateway --tenant acme --endpoint https://gateway.example/proofline --key-id hook-2026 \\
     --escalations-only --signer alice=alice.key.pem --sign-to gateway.command"
     )]
     Webhook {

@@ -1,4 +1,4 @@
-//! `proofline status`
+//! `proofline cluster status`
 
 mod divergence;
 

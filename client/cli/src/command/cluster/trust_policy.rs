@@ -1,4 +1,4 @@
-//! `proofline node policy`
+//! `proofline cluster trust-policy`
 
 use std::{
     fs,
@@ -23,7 +23,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
+#[command(after_help = "Example:\n  proofline cluster trust-policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
 pub(crate) struct TrustPolicyArguments {
     /// New trust policy file: it requires the log key and a majority of the nodes
     #[arg(long, value_name = "FILE")]

@@ -1,4 +1,4 @@
-//! `proofline upgrade`
+//! `proofline cluster upgrade`
 
 use anyhow::Result;
 use clap::Args;
@@ -9,10 +9,10 @@ use crate::{arguments::SigningArguments, command::signing::submit, connection::C
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-This cannot be undone: older releases cannot open the log afterwards. `proofline status` shows the version in force.
+This cannot be undone: older releases cannot open the log afterwards. `proofline cluster status` shows the version in force.
 
 Example:
-  proofline upgrade --reason 'release 0.2' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
+  proofline cluster upgrade --reason 'release 0.2' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
 pub(crate) struct UpgradeArguments {
     /// Apply version to switch to [default: the newest final one]
     #[arg(long, value_name = "VERSION")]

@@ -39,7 +39,7 @@ static OPENING: Mutex<()> = Mutex::new(());
 fn signer(at: &RequestContext) -> Result<&SignerFile> {
     let signer = at.console.signer.as_ref().context("the profile names no operator: start the console with --signer OPERATOR=KEYFILE")?;
     let pem = Zeroizing::new(fs::read_to_string(&signer.file).with_context(|| format!("cannot read {}", signer.file.display()))?);
-    let lock = CommandLine::new("keys lock").operand(signer.file.display());
+    let lock = CommandLine::new("access keys lock").operand(signer.file.display());
     ensure!(is_locked(&pem), "your key has no passphrase, so every program of your account can sign with it. Give it one with `{lock}`");
     Ok(signer)
 }

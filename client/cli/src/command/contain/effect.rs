@@ -1,4 +1,4 @@
-//! `proofline containment effect`: what happened after a containment began.
+//! `proofline contain effect`: what happened after a containment began.
 
 use std::collections::BTreeMap;
 

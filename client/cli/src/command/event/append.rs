@@ -1,4 +1,4 @@
-//! `proofline append`
+//! `proofline event append`
 
 use std::{
     fs::File,
@@ -36,7 +36,7 @@ missing event_id (new), observed_unix_ns (now), tenant_id and vantage (from the 
 is not appended again.
 
 Example:
-  proofline append - --collector gateway --key gateway.key.pem --tenant acme <<'END'
+  proofline event append - --collector gateway --key gateway.key.pem --tenant acme <<'END'
   {\"session\": {\"session_id\": \"run-42\"}, \"attribution\": {\"initiator\": {\"kind\": \"human\", \"issuer\": \"https://idp.acme.example\", \
 \"subject\": \"00u1\"}, \"agent\": {\"agent_id\": \"billing-01\"}}, \"action_intent\": {\"verb\": \"tool_call\", \"tool\": {\"name\": \"refund\"}}}
   END";

@@ -1,4 +1,4 @@
-//! `proofline import`
+//! `proofline event import`
 
 pub(crate) mod arguments;
 mod dry_run;

@@ -1,4 +1,4 @@
-//! `proofline outcome`
+//! `proofline event outcome`
 
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,14 @@ use crate::{arguments::CollectorArguments, command::event::propose::PermitName, 
 
 const OUTCOME_HELP: &str = "\
 Example:
-  proofline outcome 63-0197f6a2c5d07c3e8a4b1f2e3d4c5b6a succeeded";
+  proofline event outcome 63-0197f6a2c5d07c3e8a4b1f2e3d4c5b6a succeeded";
 /// Retry interval for a lane that another process has locked briefly.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 #[command(after_help = OUTCOME_HELP)]
 pub(crate) struct OutcomeArguments {
-    /// Permit that `proofline propose` printed
+    /// Permit that `proofline event propose` printed
     pub(crate) permit: PermitName,
     /// Outcome of the action
     #[arg(value_enum)]

@@ -1,4 +1,4 @@
-//! `proofline propose`
+//! `proofline event propose`
 
 use std::{
     ffi::OsString,
@@ -40,8 +40,8 @@ An approval covers exactly this tool, server and arguments in this session. With
 Each call uses a free lane, from 63 down to 1; `append` and `import` use lane 0 unless you give another.
 
 Examples:
-  proofline propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --arguments '{\"customer\": 7}' --tenant acme --wait 600 -- ./refund 7
-  proofline propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --tenant acme --output json";
+  proofline event propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --arguments '{\"customer\": 7}' --tenant acme --wait 600 -- ./refund 7
+  proofline event propose --session run-42 --agent billing-01 --subject 00u1 --tool refund --tenant acme --output json";
 
 #[derive(Debug, Args)]
 #[command(after_help = PROPOSE_HELP)]
@@ -83,10 +83,10 @@ pub(crate) struct ProposeArguments {
     /// Seconds to wait for an approval, if the call needs one
     #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = seconds)]
     pub(crate) wait: Duration,
-    /// Without COMMAND: seconds until the outcome counts as unknown, unless `proofline outcome` reports it
+    /// Without COMMAND: seconds until the outcome counts as unknown, unless `proofline event outcome` reports it
     #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = seconds, conflicts_with = "command")]
     pub(crate) outcome_within: Duration,
-    /// Command to run if the call is allowed [default: print a permit for `proofline outcome`]
+    /// Command to run if the call is allowed [default: print a permit for `proofline event outcome`]
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -111,7 +111,7 @@ impl FromStr for PermitName {
         let parts = text.split_once('-').and_then(|(lane, id)| Some((lane.parse().ok()?, hex::decode(id).ok()?)));
         match parts {
             Some((lane @ 1..64, event_id)) if event_id.len() == 16 => Ok(Self { lane, event_id }),
-            _ => Err("expected a permit, as `proofline propose` prints it"),
+            _ => Err("expected a permit, as `proofline event propose` prints it"),
         }
     }
 }
@@ -131,7 +131,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
         // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if answer.is_err() => {}
         Ok(Err(_)) | Err(_) => {
-            anstream::eprintln!("note: the journal still has events for the log; the next `proofline propose` sends them")
+            anstream::eprintln!("note: the journal still has events for the log; the next `proofline event propose` sends them")
         }
     }
     answer
@@ -233,7 +233,7 @@ fn permitted(permit: &Permit) -> Result<CommandOutput> {
         ("verdict", "ALLOW".to_owned()),
         ("entry", decided.index.to_string()),
         ("permit", name.clone()),
-        ("afterwards", format!("proofline outcome {name} succeeded (or failed)")),
+        ("afterwards", format!("proofline event outcome {name} succeeded (or failed)")),
     ]);
     Ok(CommandOutput::new(SCHEMA, json, text))
 }

@@ -1,4 +1,4 @@
-//! `proofline archive` and `proofline archive-check`: the log as tlog-tiles in a directory.
+//! `proofline evidence archive export` and `proofline evidence archive check`: the log as tlog-tiles in a directory.
 
 use std::path::PathBuf;
 
@@ -20,7 +20,8 @@ use crate::{
     progress,
 };
 
-pub(crate) const EVERY_END: &str = "the trust policy does not name the end of every earlier log: derive one with `proofline node policy`";
+pub(crate) const EVERY_END: &str =
+    "the trust policy does not name the end of every earlier log: derive one with `proofline cluster trust-policy`";
 const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
 
 #[derive(Debug, Subcommand)]
@@ -34,10 +35,10 @@ pub(crate) enum ArchiveCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
-  proofline archive /srv/ledger        # then serve the directory with any web server
+  proofline evidence archive export /srv/ledger        # then serve the directory with any web server
 
 The files are `checkpoint`, `tile/<L>/<N>[.p/<W>]` and `tile/entries/<N>[.p/<W>]` (C2SP tlog-tiles). The command verifies
-every tile, and writes the checkpoint last. `proofline replay --archive` needs nothing else. A successor log N goes to `log/N`.
+every tile, and writes the checkpoint last. `proofline evidence replay --archive` needs nothing else. A successor log N goes to `log/N`.
 An archive has no collector signatures, facts of decisions, payloads or trust policy.
 Entries say what agents did: serve `tile/entries` to auditors only.")]
 pub(crate) struct ArchiveArguments {
@@ -51,7 +52,7 @@ pub(crate) struct ArchiveArguments {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
-  proofline archive-check /srv/ledger --policy ledger.policy
+  proofline evidence archive check /srv/ledger --policy ledger.policy
 
 Exit code 3: a file contradicts the checkpoint. Exit code 4: a file is missing, or does not belong there.")]
 pub(crate) struct ArchiveCheckArguments {

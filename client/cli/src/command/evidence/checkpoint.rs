@@ -1,4 +1,4 @@
-//! `proofline checkpoint`
+//! `proofline evidence checkpoint`
 
 use std::path::{Path, PathBuf};
 
@@ -18,9 +18,9 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  proofline checkpoint
-  proofline checkpoint --node node-2.example
-  proofline checkpoint --out may.checkpoint")]
+  proofline evidence checkpoint
+  proofline evidence checkpoint --node node-2.example
+  proofline evidence checkpoint --out may.checkpoint")]
 pub(crate) struct CheckpointArguments {
     /// Write the signed checkpoint to this new file, for --consistent-with later
     #[arg(long, value_name = "FILE")]

@@ -1,4 +1,4 @@
-//! `proofline decision`: exports one decision to a file, and re-evaluates it offline.
+//! `proofline evidence decision`: exports one decision to a file, and re-evaluates it offline.
 
 use std::{
     collections::BTreeSet,
@@ -42,7 +42,7 @@ struct DecisionFile {
 #[derive(Debug, Subcommand)]
 pub(crate) enum DecisionCommand {
     /// Write one decision to a file: the proven entry, its facts, and the rules then in force
-    #[command(after_help = "Example:\n  proofline decision export 4711 --out 4711.decision")]
+    #[command(after_help = "Example:\n  proofline evidence decision export 4711 --out 4711.decision")]
     Export {
         /// Entry index of an event with a finding
         index: u64,
@@ -51,9 +51,9 @@ pub(crate) enum DecisionCommand {
         out: PathBuf,
     },
     /// Recompute a decision from its file, offline, and compare
-    #[command(after_help = "Example:\n  proofline decision check 4711.decision --policy ledger.policy")]
+    #[command(after_help = "Example:\n  proofline evidence decision check 4711.decision --policy ledger.policy")]
     Check {
-        /// File that `decision export` wrote
+        /// File that `evidence decision export` wrote
         file: PathBuf,
         /// Trust policy file
         #[arg(long, value_name = "FILE")]

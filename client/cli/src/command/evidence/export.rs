@@ -29,7 +29,7 @@ const PAGE_ENTRIES: u32 = 500;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command verifies the file as `proofline verify` does. An existing file is replaced only with --force. \
+The command verifies the file as `proofline evidence verify` does. An existing file is replaced only with --force. \
 If no entry matches, the command writes nothing and ends with exit code 1, unless you give --empty-is-fine.
 
 Examples:

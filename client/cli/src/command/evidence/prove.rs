@@ -1,4 +1,4 @@
-//! `proofline prove`
+//! `proofline evidence prove`
 
 use std::path::{Path, PathBuf};
 
@@ -22,14 +22,14 @@ const ROWS_MAX: u32 = 1_000;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  proofline prove --index 41 --out 41.tlog-proof
-  proofline prove --receipt 41 --out 41.cose-receipt
-  proofline prove --session run-42 --tenant acme --position 3 --out step-3.session-proof
-  proofline prove --session run-42 --tenant acme --out run-42.session-evidence
-  proofline prove --rows collectors --log 0 --out collectors.inherited-rows
+  proofline evidence prove --index 41 --out 41.tlog-proof
+  proofline evidence prove --receipt 41 --out 41.cose-receipt
+  proofline evidence prove --session run-42 --tenant acme --position 3 --out step-3.session-proof
+  proofline evidence prove --session run-42 --tenant acme --out run-42.session-evidence
+  proofline evidence prove --rows collectors --log 0 --out collectors.inherited-rows
 
 A receipt proves only that the log key signed the tree. Verify it with the checkpoint, which has the cosignatures:
-  proofline verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy")]
+  proofline evidence verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy")]
 pub(crate) struct ProveArguments {
     /// Prove one entry: writes a .tlog-proof
     #[arg(long, value_name = "N", required_unless_present_any = ["receipt", "session", "rows"], conflicts_with_all = ["receipt", "session", "rows", "log"])]

@@ -1,4 +1,4 @@
-//! `proofline replay`: all logs through the state machine, on this machine.
+//! `proofline evidence replay`: all logs through the state machine, on this machine.
 //!
 //! Two things are compared with the verified checkpoint. The tree over the bytes that were read shows that they are the log. The state
 //! machine's output for the same submissions shows that the log is correct.
@@ -31,7 +31,9 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  proofline replay --to 10000\n  proofline replay --archive /srv/ledger --policy ledger.policy")]
+#[command(
+    after_help = "Examples:\n  proofline evidence replay --to 10000\n  proofline evidence replay --archive /srv/ledger --policy ledger.policy"
+)]
 pub(crate) struct ReplayArguments {
     /// Stop before this entry index [default: the newest checkpoint]
     #[arg(long, value_name = "N", conflicts_with = "archive")]

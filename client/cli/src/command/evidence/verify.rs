@@ -1,4 +1,4 @@
-//! `proofline verify`: the engine of `proofline-verify`, its checks and its exit codes.
+//! `proofline evidence verify`: the engine of `proofline-verify`, its checks and its exit codes.
 
 use std::{
     fs::File,
@@ -24,7 +24,7 @@ use crate::{
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline verify run-42.session-evidence --policy ledger.policy")]
+#[command(after_help = "Example:\n  proofline evidence verify run-42.session-evidence --policy ledger.policy")]
 pub(crate) struct VerifyArguments {
     /// Evidence files of any kind
     #[arg(required = true, value_name = "FILE")]

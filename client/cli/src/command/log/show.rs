@@ -1,4 +1,4 @@
-//! `proofline entry`
+//! `proofline log show`
 
 use anyhow::Result;
 use clap::Args;
@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline entry 41")]
+#[command(after_help = "Example:\n  proofline log show 41")]
 pub(crate) struct EntryArguments {
     /// Entry index
     pub(crate) index: u64,

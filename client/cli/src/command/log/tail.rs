@@ -1,4 +1,4 @@
-//! `proofline tail`
+//! `proofline log tail`
 
 pub(crate) mod arguments;
 mod feed;

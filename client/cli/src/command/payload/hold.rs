@@ -1,4 +1,4 @@
-//! `proofline hold`
+//! `proofline payload hold`
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -20,12 +20,12 @@ const PAGE_SIZE: u32 = 500;
 pub(crate) enum HoldCommand {
     /// Protect payloads from erasure; each containment does so by itself
     #[command(
-        after_help = "Example:\n  proofline hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
+        after_help = "Example:\n  proofline payload hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
     )]
     Place(Box<HoldArguments>),
     /// Release a hold; takes two responder keys
     #[command(
-        after_help = "Example:\n  proofline hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
+        after_help = "Example:\n  proofline payload hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
     )]
     Release {
         /// Number of the hold
@@ -37,7 +37,7 @@ pub(crate) enum HoldCommand {
         signing: SigningArguments,
     },
     /// List the holds in force
-    #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
+    #[command(after_help = "Example:\n  proofline payload hold list --tenant acme")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]

@@ -1,4 +1,4 @@
-//! `proofline retention`
+//! `proofline payload retention`
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -16,7 +16,7 @@ use crate::{
 pub(crate) enum RetentionCommand {
     /// Set how many days payloads of a tenant are kept, at least 183; takes two registrars
     #[command(
-        after_help = "Example:\n  proofline retention set 400 --tenant acme --reason 'AI Act 19(1)' --signer alice=alice.key.pem --signer bob=bob.key.pem"
+        after_help = "Example:\n  proofline payload retention set 400 --tenant acme --reason 'AI Act 19(1)' --signer alice=alice.key.pem --signer bob=bob.key.pem"
     )]
     Set {
         /// Days to keep payloads
@@ -31,7 +31,7 @@ pub(crate) enum RetentionCommand {
         signing: SigningArguments,
     },
     /// Show the retention of a tenant, and the payloads that holds keep longer
-    #[command(after_help = "Example:\n  proofline retention show --tenant acme")]
+    #[command(after_help = "Example:\n  proofline payload retention show --tenant acme")]
     Show {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]

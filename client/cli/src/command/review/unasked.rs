@@ -130,7 +130,7 @@ impl UnexplainedAccesses {
     /// Explains why the result may lack reports or intents, if it may.
     pub(crate) fn gap(&self) -> Option<String> {
         let rejected = |first| {
-            format!("the ledger rejected {} of the targets' events; `proofline entry {first}` shows the first", self.rejected.len())
+            format!("the ledger rejected {} of the targets' events; `proofline log show {first}` shows the first", self.rejected.len())
         };
         self.answers
             .iter()
@@ -149,7 +149,7 @@ pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, co
     let reporters = TenantCollectors::of(tenant, connection).await?;
     ensure!(
         !reporters.targets.is_empty(),
-        "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports accesses. See `proofline import ocsf --help`"
+        "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports accesses. See `proofline event import ocsf --help`"
     );
     let progress = progress::counter("entries");
     let found = UnexplainedAccesses::find(tenant, &reporters, within_s, window, connection, || progress.inc(1)).await;

@@ -1,4 +1,4 @@
-//! `proofline unresolved`
+//! `proofline review unresolved`
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

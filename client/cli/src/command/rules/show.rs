@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_finding_of_no_rule_in_force_has_words_and_an_unknown_id_is_an_error() {
-        assert!(show("built-in/observed-time-gap", None).unwrap().text.contains("more than an hour apart"));
+        assert!(show("built-in/observed-time-gap", None).unwrap().text.contains("differ by more than one hour"));
         assert!(show("D06-blast-radius", None).unwrap().text.contains("not in this set"));
         assert!(show("D06", None).unwrap_err().to_string().contains("no rule \"D06\""));
     }

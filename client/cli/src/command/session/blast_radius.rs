@@ -1,4 +1,4 @@
-//! `proofline blast-radius`
+//! `proofline session blast-radius`
 
 use anyhow::Result;
 use clap::Args;
@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline blast-radius run-42 --tenant acme")]
+#[command(after_help = "Example:\n  proofline session blast-radius run-42 --tenant acme")]
 pub(crate) struct BlastRadiusArguments {
     /// Session id
     #[arg(value_name = "SESSION", required_unless_present = "named")]

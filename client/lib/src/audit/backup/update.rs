@@ -68,7 +68,7 @@ pub enum BackupUpdateError {
         source: TrustError,
     },
     /// The policy lacks the end of a log.
-    #[error("the policy does not name the end of log {0}: derive one with `proofline node policy`")]
+    #[error("the policy does not name the end of log {0}: derive one with `proofline cluster trust-policy`")]
     UnknownEnd(u32),
     /// A node returned a checkpoint of an ended log that is older than its last.
     #[error("the node does not show log {0} up to its end")]

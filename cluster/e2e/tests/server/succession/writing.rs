@@ -113,12 +113,12 @@ impl Site<'_> {
 
     async fn ask(&self, PlannedNode { name, peer, client, tiles, .. }: &PlannedNode) {
         let ports = format!("--peer-port {} --client-port {} --tiles-listen {tiles}", peer.port(), client.port());
-        self.done(&format!("proofline join node {name} --host 127.0.0.1 {ports} --dir {name}")).await;
+        self.done(&format!("proofline access join node {name} --host 127.0.0.1 {ports} --dir {name}")).await;
     }
 
     async fn take_answer(&self, name: &str) {
         let (_, fingerprint) = proofline_joining::JoinResponse::read(&self.0.join(format!("{name}.answer"))).unwrap();
-        let mut command = self.command(&format!("proofline join answer {name}.answer --dir {name} --fingerprint"));
+        let mut command = self.command(&format!("proofline access join answer {name}.answer --dir {name} --fingerprint"));
         expect(&command.arg(fingerprint.to_string()).output().await.unwrap(), 0, "");
     }
 
@@ -129,16 +129,19 @@ impl Site<'_> {
     }
 
     async fn found(&self, ports: &Plan) -> Vec<Child> {
-        self.done("proofline-cluster certificates init --domain ledger.example").await;
+        self.done("proofline ca init --domain ledger.example").await;
         for node in &ports.nodes[..5] {
             self.ask(node).await;
         }
         for name in ["alice", "bob"] {
-            self.done(&format!("proofline join person {name} --signs registrar --dir {name}")).await;
+            self.done(&format!("proofline access join person {name} --signs registrar --dir {name}")).await;
         }
         let founders = ["node-1", "node-2", "node-3", "alice", "bob"];
-        self.done(&format!("proofline admit {}.request --roots roots --new-log ledger.example/agents --yes", founders.join(".request ")))
-            .await;
+        self.done(&format!(
+            "proofline access admit {}.request --roots roots --new-log ledger.example/agents --yes",
+            founders.join(".request ")
+        ))
+        .await;
         for name in founders {
             self.take_answer(name).await;
         }
@@ -146,7 +149,7 @@ impl Site<'_> {
     }
 
     async fn admit(&self, name: &str, nodes: &mut Vec<Child>) {
-        let mut admit = self.command(&format!("proofline admit {name}.request --roots roots {BOTH}"));
+        let mut admit = self.command(&format!("proofline access admit {name}.request --roots roots {BOTH}"));
         let mut admit = admit.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let (mut lines, mut said) = (BufReader::new(admit.stderr.take().unwrap()).lines(), String::new());
         while let Some(line) = tokio::time::timeout(Duration::from_secs(90), lines.next_line()).await.expect(&said).unwrap() {
@@ -161,7 +164,7 @@ impl Site<'_> {
     }
 
     async fn renew_policy(&self) {
-        self.done("proofline node policy --out new.policy").await;
+        self.done("proofline cluster trust-policy --out new.policy").await;
         fs::rename(self.0.join("new.policy"), self.0.join("alice/ledger.policy")).unwrap();
     }
 }
@@ -171,29 +174,29 @@ async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
     let root = tempfile::tempdir().unwrap();
     let (site, ports) = (Site(root.path()), Plan::create(&root.path().join("ports"), 6, Tls::Off).unwrap());
     let mut nodes = site.found(&ports).await;
-    site.done(&format!("proofline checkpoint --node {}", ports.nodes[0].client)).await;
+    site.done(&format!("proofline evidence checkpoint --node {}", ports.nodes[0].client)).await;
     for node in &mut nodes {
         node.kill().await.unwrap();
     }
 
     site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan").await;
-    assert!(site.done(&format!("proofline log sign plan/order {BOTH}")).await.contains("2, 3"));
-    site.done("proofline-cluster certificates new-peer-root --survivor node-1 --out node-1").await;
+    assert!(site.done(&format!("proofline cluster logs sign plan/order {BOTH}")).await.contains("2, 3"));
+    site.done("proofline ca new-peer-root --survivor node-1 --out node-1").await;
     site.done("proofline-node recover begin --config node-1/node.toml --plan plan").await;
     nodes.push(site.start("node-1"));
     site.renew_policy().await;
     for name in ["node-4", "node-5"] {
         site.admit(name, &mut nodes).await;
     }
-    let status: Value = serde_json::from_str(&site.done("proofline status --output json").await).unwrap();
+    let status: Value = serde_json::from_str(&site.done("proofline cluster status --output json").await).unwrap();
     let ids: Vec<_> = status["status"]["nodes"].as_array().unwrap().iter().map(|node| node["node_id"].as_str().unwrap()).collect();
     assert_eq!(ids, ["1", "4", "5"], "the ids of lost nodes are not used again");
     serve_the_first_log(&site, &ports).await;
 }
 
 async fn serve_the_first_log(site: &Site<'_>, ports: &Plan) {
-    site.done("proofline join log-server shelf --host 127.0.0.1 --dir shelf").await;
-    site.done(&format!("proofline admit shelf.request --roots roots {BOTH}")).await;
+    site.done("proofline access join log-server shelf --host 127.0.0.1 --dir shelf").await;
+    site.done(&format!("proofline access admit shelf.request --roots roots {BOTH}")).await;
     site.take_answer("shelf").await;
     fs::rename(site.0.join("node-1/data/logs/0"), site.0.join("shelf/0")).unwrap();
     let (node, shelf, file) = (ports.nodes[0].client, ports.nodes[5].client, site.0.join("shelf/profile.toml"));
@@ -207,7 +210,7 @@ async fn serve_the_first_log(site: &Site<'_>, ports: &Plan) {
     let _server = site.command("proofline-node serve-log --config shelf/serve.toml").stderr(Stdio::null()).spawn().unwrap();
     fs::write(file, format!("{profile}\n[[logs]]\nnumber = 0\nendpoints = ['https://{shelf}']\n")).unwrap();
     // A node that joined the successor never had the first log.
-    site.done(&format!("proofline entry 0 --profile shelf/profile.toml --node {}", ports.nodes[3].client)).await;
+    site.done(&format!("proofline log show 0 --profile shelf/profile.toml --node {}", ports.nodes[3].client)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,24 +218,24 @@ async fn new_machines_restore_a_backup_without_any_key_of_the_old_ones() {
     let root = tempfile::tempdir().unwrap();
     let (site, ports) = (Site(root.path()), Plan::create(&root.path().join("ports"), 5, Tls::Off).unwrap());
     let mut nodes = site.found(&ports).await;
-    site.done("proofline backup backup").await;
+    site.done("proofline cluster backup backup").await;
     for (node, planned) in nodes.iter_mut().zip(&ports.nodes) {
         node.kill().await.unwrap();
         fs::remove_dir_all(site.0.join(&planned.name)).unwrap();
     }
 
-    site.done("proofline admit node-4.request --roots roots --restores backup --yes").await;
+    site.done("proofline access admit node-4.request --roots roots --restores backup --yes").await;
     site.take_answer("node-4").await;
     site.done("proofline-node recover plan --config node-4/node.toml --backup backup --reason flood --out plan --draft").await;
-    assert!(site.done(&format!("proofline log sign plan/order {BOTH}")).await.contains("every entry after the backup"));
+    assert!(site.done(&format!("proofline cluster logs sign plan/order {BOTH}")).await.contains("every entry after the backup"));
     let begin = "proofline-node recover begin --config node-4/node.toml --plan plan";
     expect(&site.command(begin).output().await.unwrap(), 1, "the lost machines could come back");
-    site.done("proofline-cluster certificates new-peer-root --survivor node-4 --out node-4").await;
+    site.done("proofline ca new-peer-root --survivor node-4 --out node-4").await;
     assert!(site.done(begin).await.contains("every action is denied"));
     nodes.push(site.start("node-4"));
     let (profile, address) = (site.0.join("alice/profile.toml"), |place: usize| ports.nodes[place].client.to_string());
     fs::write(&profile, fs::read_to_string(&profile).unwrap().replace(&address(0), &address(3))).unwrap();
     site.renew_policy().await;
     site.admit("node-5", &mut nodes).await;
-    assert!(site.done("proofline backup backup").await.contains("/log-1-"));
+    assert!(site.done("proofline cluster backup backup").await.contains("/log-1-"));
 }

@@ -13,7 +13,7 @@ use crate::command::cluster::genesis::check_callers;
 pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<AdmissionResult>> {
     ensure_no_name_twice(files)?;
     let members = members(files);
-    ensure!(!members.is_empty(), "a new log needs nodes: run `proofline join node` on each machine, and add the requests");
+    ensure!(!members.is_empty(), "a new log needs nodes: run `proofline access join node` on each machine, and add the requests");
     let log_public_key = files.iter().find_map(|it| it.request.keys.log.clone()).context("no request has a log key")?;
     let genesis = v1::Genesis {
         origin: origin.to_owned(),
@@ -27,7 +27,7 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<Admission
     let registrars = genesis.operators.iter().filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).count();
     ensure!(
         registrars >= 2,
-        "a new log needs two registrars, and there are requests of {registrars}: each runs `proofline join person NAME --signs registrar`"
+        "a new log needs two registrars, and there are requests of {registrars}: each runs `proofline access join person NAME --signs registrar`"
     );
     check_genesis(&genesis)?;
     check_callers(&genesis)?;

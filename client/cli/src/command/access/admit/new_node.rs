@@ -92,7 +92,7 @@ impl NewNode {
 /// Waits until the new node runs, adds it as a member, and removes the lost one.
 pub(super) async fn wait(new_node: &NewNode, answer: &Path, fingerprint: &Fingerprint, connection: &Connection) -> Result<()> {
     anstream::eprintln!(
-        "{} is admitted. Copy {} to it, run `proofline join answer` there (fingerprint {fingerprint}), and start it. This command waits for \
+        "{} is admitted. Copy {} to it, run `proofline access join answer` there (fingerprint {fingerprint}), and start it. This command waits for \
          the node, and then makes it a member. If you interrupt it, run it again",
         new_node.name,
         answer.display()
@@ -117,7 +117,9 @@ pub(super) async fn wait(new_node: &NewNode, answer: &Path, fingerprint: &Finger
     if !update_profile(&connection.profile.path, &new_node.addresses.1, lost)? {
         anstream::eprintln!("add https://{} to the endpoints of {}", new_node.addresses.1, connection.profile.path.display());
     }
-    anstream::eprintln!("next: write a trust policy with the key of the new node, for every reader: `proofline node policy --out FILE`");
+    anstream::eprintln!(
+        "next: write a trust policy with the key of the new node, for every reader: `proofline cluster trust-policy --out FILE`"
+    );
     Ok(())
 }
 

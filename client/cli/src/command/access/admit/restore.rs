@@ -15,7 +15,7 @@ pub(super) fn admit(asked: &[RequestFile], directory: &Path, node_id: Option<u64
     let backup = Backup::at(directory);
     let found = backup.try_genesis()?.zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());
     let (genesis, last_id) =
-        found.with_context(|| format!("{} is not a backup, or `proofline backup` never finished there", directory.display()))?;
+        found.with_context(|| format!("{} is not a backup, or `proofline cluster backup` never finished there", directory.display()))?;
     let node_id = node_id.unwrap_or(last_id.saturating_add(1));
     let mut answer = answer(asked, &genesis.origin, &policy_of(&genesis)?.encode(), &[format!("https://{client_address}")])?;
     answer.place = Some(NodePlacement {

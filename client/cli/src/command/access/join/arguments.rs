@@ -1,4 +1,4 @@
-//! Arguments of `proofline join`.
+//! Arguments of `proofline access join`.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::arguments::VantageName;
 pub(crate) enum JoinCommand {
     /// Request a certificate, a role and a profile for yourself
     #[command(
-        after_help = "Examples:\n  proofline join person ann --tenant acme\n  proofline join person alice --signs registrar\n  proofline join person rita --signs responder --subject 00u7"
+        after_help = "Examples:\n  proofline access join person ann --tenant acme\n  proofline access join person alice --signs registrar\n  proofline access join person rita --signs responder --subject 00u7"
     )]
     Person {
         /// Your name in the ledger [default: the account's]
@@ -34,7 +34,7 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Request a certificate and a registration for a collector
-    #[command(after_help = "Example:\n  proofline join collector gateway --tenant acme --vantage gateway-observed")]
+    #[command(after_help = "Example:\n  proofline access join collector gateway --tenant acme --vantage gateway-observed")]
     Collector {
         /// Collector id
         name: String,
@@ -51,7 +51,7 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Request that this machine becomes a node of the cluster
-    #[command(after_help = "Example:\n  proofline join node node-4 --host node-4.example")]
+    #[command(after_help = "Example:\n  proofline access join node node-4 --host node-4.example")]
     Node {
         /// Name of the node, which no node ever had [default: the machine's]
         #[arg(env = "PROOFLINE_NODE")]
@@ -72,7 +72,7 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Request a certificate and the auditor's role for a server of ended logs
-    #[command(after_help = "Example:\n  proofline join log-server shelf --host shelf.example")]
+    #[command(after_help = "Example:\n  proofline access join log-server shelf --host shelf.example")]
     LogServer {
         /// Name of the server
         name: String,
@@ -83,14 +83,14 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Check the fingerprint of the answer, and write the profile or the configuration
-    #[command(after_help = "Examples:\n  proofline join answer\n  proofline join answer ann.answer")]
+    #[command(after_help = "Examples:\n  proofline access join answer\n  proofline access join answer ann.answer")]
     Answer {
         /// Answer file [default: the one in this directory that is for your keys]
         file: Option<PathBuf>,
         /// Fingerprint that the registrar told you [default: the command asks]
         #[arg(long)]
         fingerprint: Option<Fingerprint>,
-        /// Directory of the keys [default: where `proofline join` puts them]
+        /// Directory of the keys [default: where `proofline access join` puts them]
         #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
         dir: Option<PathBuf>,
         /// For a node: write its files, but do not run `proofline-node init`

@@ -50,11 +50,13 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
     let rows = everybody
         .map(|(kind, it)| [it.name.clone(), kind.to_owned(), if it.problem.is_empty() { "ready" } else { &it.problem }.to_owned()]);
     let next = if response.ready {
-        format!("proofline log end --log-key {key} --reason TEXT")
+        format!("proofline cluster logs end --log-key {key} --reason TEXT")
     } else if response.witnesses.iter().any(|it| !it.problem.is_empty()) {
-        format!("give each witness the verifier key (a line `log KEY` in its trust policy), then: proofline log prepare --log-key {key}")
+        format!(
+            "give each witness the verifier key (a line `log KEY` in its trust policy), then: proofline cluster logs prepare --log-key {key}"
+        )
     } else {
-        format!("get a majority of the voters ready, then: proofline log prepare --log-key {key}")
+        format!("get a majority of the voters ready, then: proofline cluster logs prepare --log-key {key}")
     };
     let each = |all: &[v1::Readiness]| all.iter().map(|it| json!({ "name": it.name, "problem": it.problem })).collect::<Vec<_>>();
     let json = json!({
@@ -100,8 +102,9 @@ pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutpu
     progress.set_message("waiting for the successor");
     while !connection.client.learn_logs().await.is_ok_and(|known| known.has(origin)) {
         if Instant::now() > until {
-            let late =
-                anyhow!("the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline status`");
+            let late = anyhow!(
+                "the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline cluster status`"
+            );
             return answer.with_error(late).with_exit(Exit::Unreachable);
         }
         progress.inc(1);
@@ -112,7 +115,7 @@ pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutpu
     }
     answer.text.push_str(&format!(
         "log {} has begun: {}. Collectors follow by themselves\n\n\
-         next: write the trust policy over all logs, for witnesses and for offline verification: proofline node policy --out FILE\n",
+         next: write the trust policy over all logs, for witnesses and for offline verification: proofline cluster trust-policy --out FILE\n",
         logs::number(origin),
         escape(origin)
     ));

@@ -41,7 +41,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Com
     let next = if command.is_signed_by_enough() {
         "on the survivor: proofline-node recover begin --config FILE --plan DIR".to_owned()
     } else {
-        format!("two registrars must sign: proofline log sign {} --signer OPERATOR=KEYFILE", file.display())
+        format!("two registrars must sign: proofline cluster logs sign {} --signer OPERATOR=KEYFILE", file.display())
     };
     let answer = CommandOutput::new(SCHEMA, command.json(), format!("{}\nnext: {next}\n", in_words(&command)?));
     if !by.is_empty() {

@@ -103,7 +103,12 @@ impl Screen for ClusterScreen {
             (self.outlets.panel("Outlets", |it| outlets(it)))
             (self.collectors.panel("Collectors and quotas", |it| quotas(at, it)))
         };
-        let lines = vec![CommandLine::new("checkpoint"), CommandLine::new("status"), at.line("outlet list"), at.line("collector list")];
+        let lines = vec![
+            CommandLine::new("evidence checkpoint"),
+            CommandLine::new("cluster status"),
+            at.line("cluster outlet list"),
+            at.line("access collector list"),
+        ];
         PageContent { title: "Cluster".to_owned(), body, lines }
     }
 }

@@ -105,7 +105,7 @@ impl Screen for DecideScreen {
             ("agent", _) => ("Contain agent", "Sign and contain", line("contain agent")),
             ("credential", _) => ("Contain credential", "Sign and contain", line("contain credential")),
             ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
-            _ => ("Release containment", "Sign, and make the file", line("containment release").option("sign-to", "release.command")),
+            _ => ("Release containment", "Sign, and make the file", line("contain release").option("sign-to", "release.command")),
         };
         let instead = |deed, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "slip", "view"]).and("do", deed))) { (label) } };
         let beside = html! {

@@ -57,7 +57,7 @@ impl Screen for EntryScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let index = at.query.text("index");
-        let (title, mut lines) = (format!("Entry {index}"), vec![CommandLine::new("entry").operand(index)]);
+        let (title, mut lines) = (format!("Entry {index}"), vec![CommandLine::new("log show").operand(index)]);
         lines.extend(self.is_action.then(|| CommandLine::new("review action").operand(index)));
         let Some(proven) = &self.proven else { return PageContent { title, body: html::empty("Asking…"), lines } };
         let entry = &proven.entry;

@@ -108,9 +108,9 @@ impl Screen for IncidentScreen {
                 @if question.is_some() { (self.trail.trouble()) (self.below(at)) }
             }
         });
-        let mut lines = vec![at.line("containment list")];
+        let mut lines = vec![at.line("contain list")];
         lines.extend(incident.map(|_| at.line("incident list --closed")));
-        lines.extend(self.effects.keys().map(|id| at.line("containment effect").operand(id)));
+        lines.extend(self.effects.keys().map(|id| at.line("contain effect").operand(id)));
         lines.extend(question.iter().flat_map(|it| [trail::line(at.line("lineage"), it), export::line(at, it)]));
         PageContent { title, body, lines }
     }

@@ -89,8 +89,9 @@ impl Screen for NowScreen {
             }
             (self.unasked.panel("Accesses that nobody asked for", |it| it.show(at)))
         };
-        let mut lines = Vec::from(["incident list", "approval list", "containment list", "collector list"].map(|command| at.line(command)));
-        lines.push(at.line("unresolved").option("older-than", UNRESOLVED_AFTER_S));
+        let mut lines =
+            Vec::from(["incident list", "approval list", "contain list", "access collector list"].map(|command| at.line(command)));
+        lines.push(at.line("review unresolved").option("older-than", UNRESOLVED_AFTER_S));
         lines.extend(self.rules.get().and_then(|it| it.line(at)));
         lines.extend(self.unasked.get().and_then(|it| it.line(at)));
         PageContent { title: "Now".to_owned(), body, lines }

@@ -99,7 +99,7 @@ impl ActiveRules {
 
     /// The command that lists those findings.
     pub(super) fn line(&self, at: &RequestContext) -> Option<CommandLine> {
-        let line = at.line("lineage --depth 0").option("from", crate::describe::time(self.since_unix_ns));
+        let line = at.line("log query").option("from", crate::describe::time(self.since_unix_ns));
         let rules = self.lately.iter().filter_map(|place| self.rules.get(*place));
         (!self.lately.is_empty()).then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
     }

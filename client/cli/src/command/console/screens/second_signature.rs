@@ -58,8 +58,9 @@ impl Screen for CommandFileScreen {
                 (panel("Open a file", html! {}, choose))
             }
         };
-        let lines =
-            ["command show FILE", "command sign FILE --signer OPERATOR=KEYFILE", "command submit FILE"].map(CommandLine::new).into();
+        let lines = ["access command show FILE", "access command sign FILE --signer OPERATOR=KEYFILE", "access command submit FILE"]
+            .map(CommandLine::new)
+            .into();
         PageContent { title: "A command for two people".to_owned(), body, lines }
     }
 }

@@ -1,4 +1,4 @@
-//! Arguments of `proofline import`.
+//! Arguments of `proofline event import`.
 
 use std::path::PathBuf;
 
@@ -18,8 +18,8 @@ reports each unreadable line, imports the rest, and ends with exit code 1.
 file format.
 
 Examples:
-  proofline import otlp traces.jsonl --dry-run            # prints the events, appends nothing
-  proofline import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme \\
+  proofline event import otlp traces.jsonl --dry-run            # prints the events, appends nothing
+  proofline event import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme \\
       --issuer https://idp.acme.example --payloads ./payloads";
 
 const OCSF_HELP: &str = "\
@@ -28,8 +28,8 @@ the table. Import the same source through the same lane: its journal remembers w
 itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
 
 Examples:
-  proofline import ocsf audit.jsonl --dry-run             # prints the events, appends nothing
-  proofline import ocsf audit.jsonl.gz --collector storage --key storage.key.pem --tenant acme \\
+  proofline event import ocsf audit.jsonl --dry-run             # prints the events, appends nothing
+  proofline event import ocsf audit.jsonl.gz --collector storage --key storage.key.pem --tenant acme \\
       --issuer https://idp.acme.example --rename arn:aws:s3:::=s3://
   proofline review unasked --tenant acme";
 
@@ -78,7 +78,7 @@ pub(crate) struct OcsfArguments {
 /// Options that all imports share.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArguments {
-    /// Print the events as `proofline append` takes them, and append nothing; works offline
+    /// Print the events as `proofline event append` takes them, and append nothing; works offline
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `proofline import ocsf`
+//! `proofline event import ocsf`
 
 use std::path::{Path, PathBuf};
 

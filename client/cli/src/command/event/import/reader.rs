@@ -39,7 +39,7 @@ pub(super) struct EventOwner {
 
 impl EventOwner {
     pub(super) fn of(arguments: &ImportArguments, pseudonyms: Pseudonyms) -> Self {
-        // Only a dry run has no tenant. It takes the placeholder out again, and `proofline append` puts the tenant in.
+        // Only a dry run has no tenant. It takes the placeholder out again, and `proofline event append` puts the tenant in.
         let tenant_id = arguments.tenant.clone().unwrap_or_else(|| "tenant".to_owned());
         Self { tenant_id, issuer: arguments.issuer.clone().unwrap_or_default(), pseudonyms }
     }

@@ -1,4 +1,4 @@
-//! `proofline import otlp`
+//! `proofline event import otlp`
 
 use anyhow::Result;
 use indicatif::ProgressBar;

@@ -1,4 +1,4 @@
-//! Arguments of `proofline tail`.
+//! Arguments of `proofline log tail`.
 
 use std::path::PathBuf;
 
@@ -9,10 +9,10 @@ use crate::arguments::FilterArguments;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  proofline tail
-  proofline tail --once --from 0 --verdict deny
-  proofline tail --from 0 --session run-42 --output json
-  proofline tail --out /var/log/proofline --keep 20")]
+  proofline log tail
+  proofline log tail --once --from 0 --verdict deny
+  proofline log tail --from 0 --session run-42 --output json
+  proofline log tail --out /var/log/proofline --keep 20")]
 pub(crate) struct TailArguments {
     /// Start at this entry index [default: ten entries before the end; with --out, 0]
     #[arg(long, value_name = "N")]

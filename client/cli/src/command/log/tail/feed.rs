@@ -1,4 +1,4 @@
-//! `proofline tail --out`: from one trusted checkpoint to the next.
+//! `proofline log tail --out`: from one trusted checkpoint to the next.
 
 use std::{
     path::Path,
@@ -122,8 +122,9 @@ impl FileExporter<'_> {
         ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
         for log in logs::log_of(self.next)..newest.log() {
             let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
-            let ended = ended
-                .with_context(|| format!("the trust policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+            let ended = ended.with_context(|| {
+                format!("the trust policy does not say where log {log} ends: run `proofline cluster trust-policy --out FILE`")
+            })?;
             let ends_at = ended.last().size;
             ensure!(
                 self.next <= ends_at.0 || ended.end().is_loss(),

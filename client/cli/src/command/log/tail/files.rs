@@ -1,4 +1,4 @@
-//! The files of `tail --out`. They are its only state.
+//! The files of `log tail --out`. They are its only state.
 //!
 //! Each is named after its first entry, and no entry spans two. A reader may have consumed any byte, so a restart removes none: it
 //! regenerates the lines of the last entry, and appends what is missing.
@@ -73,7 +73,7 @@ impl RotatingFiles {
         fs::create_dir_all(directory)?;
         let handle = File::open(directory)?;
         match handle.try_lock() {
-            Err(TryLockError::WouldBlock) => bail!("another `proofline tail` writes here"),
+            Err(TryLockError::WouldBlock) => bail!("another `proofline log tail` writes here"),
             locked => locked?,
         }
         let names = fs::read_dir(directory)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;

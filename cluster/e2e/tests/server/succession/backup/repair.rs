@@ -221,7 +221,7 @@ async fn a_rewritten_log_does_not_overwrite_a_damaged_backup() {
     }
 }
 
-/// Runs `proofline backup backup`, and returns its JSON.
+/// Runs `proofline cluster backup backup`, and returns its JSON.
 pub(super) fn backup(world: &World, flags: &str, exit_code: i32) -> Value {
     let output = typed(world, "auditor", &format!("backup backup --output json{flags}"));
     expect(&output, exit_code, "");

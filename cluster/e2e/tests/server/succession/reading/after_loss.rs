@@ -45,7 +45,7 @@ async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
     continue_from(&mut world, 2, " --checkpoint tiles/checkpoint").await;
 
     for line in ["checkpoint", "entry 1", "lineage --session s TENANT", "tail --once", "archive tiles", "prove --index 1 --out 1.proof"] {
-        audit(&world, line, UNDECIDED, "proofline node policy");
+        audit(&world, line, UNDECIDED, "proofline cluster trust-policy");
     }
     audit(&world, "node policy --held none.json --out new.policy", DONE, &known);
     audit(&world, "node policy --held ahead.json --out ahead.policy", DONE, &ahead);

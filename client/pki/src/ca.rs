@@ -1,0 +1,194 @@
+//! The commands of the certificate authority, for `proofline ca`. Renewals reuse the holders' existing keys.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Subcommand;
+use proofline_client::{Client, IfExists, write_file};
+use serde::Serialize;
+
+use crate::{JoinRequest, RootStore, new_passphrase, passphrase};
+
+const DAY_S: i64 = 86_400;
+
+/// A command of the certificate authority.
+#[derive(Debug, Subcommand)]
+pub enum CaCommand {
+    /// Make the two root keys: one for clients, one for calls between nodes
+    #[command(after_help = "Example:\n  proofline ca init --domain ledger.example")]
+    Init {
+        /// Trust domain, with which every SPIFFE id in a certificate begins
+        #[arg(long)]
+        domain: String,
+        /// Encrypt the root keys with a passphrase
+        #[arg(long)]
+        passphrase: bool,
+        /// Directory for the root keys: keep it off the machines of the ledger
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR")]
+        roots: PathBuf,
+    },
+    /// Add certificates to requests, which a registrar then admits
+    #[command(after_help = "Example:\n  proofline ca sign gateway.request ann.request")]
+    Sign {
+        /// Requests that `proofline access join` made
+        #[arg(required = true, value_name = "REQUEST")]
+        requests: Vec<PathBuf>,
+        /// Days that the certificates are valid
+        #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
+        days: u32,
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        roots: PathBuf,
+    },
+    /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster. Needs a profile whose certificate has the role operator
+    #[command(after_help = "Example:\n  proofline ca renew --profile ~/.config/proofline/profile.toml")]
+    Renew {
+        /// Renew certificates that expire within this many days
+        #[arg(long, default_value_t = 30, value_name = "DAYS")]
+        ending_within: u32,
+        /// Days that the new certificates are valid
+        #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
+        days: u32,
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        roots: PathBuf,
+    },
+    /// After the loss of a majority: replace the root for calls between nodes, and certify only the survivor under it
+    #[command(after_help = "Example:\n  proofline ca new-peer-root --survivor node-1 --out for-node-1")]
+    NewPeerRoot {
+        /// Name of the surviving node
+        #[arg(long, value_name = "NODE")]
+        survivor: String,
+        /// Directory for the two files that the survivor needs; neither is secret
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Days that its certificate is valid
+        #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
+        days: u32,
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        roots: PathBuf,
+    },
+    /// List the certificates, and when they expire
+    #[command(after_help = "Example:\n  proofline ca list")]
+    List {
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        roots: PathBuf,
+    },
+}
+
+/// One step that a command completed: a line of its output.
+#[derive(Debug, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum CaStep {
+    /// The root keys were created.
+    RootsCreated { domain: String, directory: String },
+    /// A request got its certificates.
+    Signed { request: String, name: String, summary: String, fingerprint: String },
+    /// A certificate was renewed.
+    Renewed { spiffe_id: String },
+    /// A node received the renewed certificates, and stored this many.
+    Published { endpoint: String, stored: String },
+    /// A node did not receive them.
+    NotPublished { endpoint: String, error: String },
+    /// A file was written.
+    Written { file: String },
+    /// A certificate that was issued earlier.
+    Certificate { spiffe_id: String, days_left: i64 },
+    /// What the user should do next.
+    Next { instruction: String },
+}
+
+impl fmt::Display for CaStep {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RootsCreated { domain, directory } => write!(out, "the root keys of {domain} are in {directory}"),
+            Self::Signed { request, name, summary, fingerprint } => write!(out, "{request}  {name}, {summary}, fingerprint {fingerprint}"),
+            Self::Renewed { spiffe_id } => write!(out, "renewed  {spiffe_id}"),
+            Self::Published { endpoint, stored } => write!(out, "{endpoint}: took {stored}"),
+            Self::NotPublished { endpoint, error } => write!(out, "{endpoint}: {error}"),
+            Self::Written { file } => write!(out, "wrote {file}"),
+            Self::Certificate { spiffe_id, days_left } => write!(out, "{days_left:>4} days left  {spiffe_id}"),
+            Self::Next { instruction } => write!(out, "next: {instruction}"),
+        }
+    }
+}
+
+impl CaCommand {
+    /// Runs the command, and passes each completed step to `report`. Only a renewal calls `connect`.
+    ///
+    /// # Errors
+    /// The root keys or a request cannot be read, a file cannot be written, or a node did not get the renewed certificates. The steps that
+    /// were reported before stay done.
+    pub async fn run(self, connect: impl FnOnce() -> Result<Client>, mut report: impl FnMut(CaStep)) -> Result<()> {
+        match self {
+            Self::Init { domain, passphrase: has_passphrase, roots } => {
+                let chosen = has_passphrase.then(|| new_passphrase("the roots")).transpose()?;
+                RootStore::create(&roots, &domain, chosen.as_deref().map(String::as_str))?;
+                report(CaStep::RootsCreated { domain, directory: roots.display().to_string() });
+                let instruction = "`proofline access join` on each machine and for each person, then `proofline access admit`".to_owned();
+                report(CaStep::Next { instruction });
+            }
+            Self::Sign { requests, days, roots } => {
+                let keeper = open(&roots)?;
+                for path in requests {
+                    let mut request = JoinRequest::read(&path)?;
+                    keeper.sign(&mut request, days).with_context(|| path.display().to_string())?;
+                    request.write(&path, IfExists::Replaced)?;
+                    let (summary, fingerprint) = (request.summary(), request.fingerprint().to_string());
+                    report(CaStep::Signed { request: path.display().to_string(), name: request.name, summary, fingerprint });
+                }
+            }
+            Self::Renew { ending_within, days, roots } => renew(&connect()?, ending_within, days, &roots, report).await?,
+            Self::NewPeerRoot { survivor, out, days, roots } => new_peer_root(&survivor, &out, days, &roots, report)?,
+            Self::List { roots } => {
+                let now = time::OffsetDateTime::now_utc().unix_timestamp();
+                for issue in open(&roots)?.issued()? {
+                    report(CaStep::Certificate { days_left: (issue.not_after_unix_s - now) / DAY_S, spiffe_id: issue.spiffe_id });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Idempotent: running it again delivers the certificates to a node that was unreachable.
+async fn renew(client: &Client, ending_within: u32, days: u32, roots: &Path, mut report: impl FnMut(CaStep)) -> Result<()> {
+    let keeper = open(roots)?;
+    for renewed in keeper.renew(ending_within, days)? {
+        report(CaStep::Renewed { spiffe_id: renewed.spiffe_id });
+    }
+    // Earlier renewals too: a node may have been unreachable then.
+    let certificates = keeper.renewed()?.into_iter().map(String::into_bytes).collect();
+    let mut missed = 0;
+    for node in client.publish_certificates(certificates).await {
+        missed += usize::from(node.fault.is_some());
+        report(match node.fault {
+            Some(fault) => CaStep::NotPublished { endpoint: node.endpoint, error: fault.to_string() },
+            None => CaStep::Published { endpoint: node.endpoint, stored: node.taken.to_string() },
+        });
+    }
+    ensure!(missed == 0, "{missed} nodes did not get the certificates: repeat the command when they run");
+    Ok(())
+}
+
+fn new_peer_root(survivor: &str, out: &Path, days: u32, roots: &Path, mut report: impl FnMut(CaStep)) -> Result<()> {
+    let mut typed = None;
+    let mut keeper = RootStore::open(roots, || Ok(typed.insert(passphrase("the roots")?).to_string()))?;
+    std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
+    let made = keeper.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
+    for (name, pem) in [("peers-root.pem".to_owned(), made.peers_root), (format!("{survivor}.peer-tls.pem"), made.peer)] {
+        let path = out.join(name);
+        write_file(&path, pem.context("the survivor is not a node")?.as_bytes(), IfExists::Replaced)
+            .with_context(|| path.display().to_string())?;
+        report(CaStep::Written { file: path.display().to_string() });
+    }
+    let instruction =
+        format!("on {survivor}, copy them over `roots` and `certificate` of [peer_tls], then run `proofline-node recover begin`");
+    report(CaStep::Next { instruction });
+    Ok(())
+}
+
+fn open(roots: &Path) -> Result<RootStore> {
+    RootStore::open(roots, || Ok(passphrase("the roots")?.to_string()))
+}
