@@ -3,17 +3,16 @@
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy};
-use proofline_ledger::PreparedItem;
 use proofline_node::raft::{
     clock_guard::{ClockStatus, ClockVerdict},
     elections::{self, LeaderLiveness, LeaderSilence},
-    inbox::{AdmissionError, Submission, SubmissionError, SubmissionResult, SubmissionTicket, inbox},
+    inbox::{SubmissionError, SubmissionResult, inbox},
     leadership::{self, Leadership},
     proposer::{ProposalGates, propose},
     replica::{ElectionSlice, Member, Raft, SnapshotEntries, raft_config},
     transport::GatedNetwork,
 };
-use proofline_proto::peer::{Item, item};
+use proofline_proto::peer::item;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

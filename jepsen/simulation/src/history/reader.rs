@@ -11,9 +11,9 @@ use thiserror::Error;
 
 use super::{
     fault::{FaultEvidence, FaultId, FaultRecord, Installed, Mark, TimedMark},
+    header::RunHeader,
     line::Line,
     operation::{Observation, Operation, Outcome},
-    recorder::RunHeader,
     value::{Moment, OperationId},
 };
 

@@ -25,7 +25,7 @@ use super::{
     OpenLog,
     access_log::check_purpose,
     open_log::{CheckpointView, fault, page},
-    status::{ask_by_index, beyond, beyond_commitment, malformed, not_recorded, refused, retryable_status},
+    status::{ask_by_index, beyond, beyond_commitment, malformed, refused, retryable_status},
 };
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
