@@ -107,7 +107,9 @@ impl Log {
         let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
         let digest = Hash::from_slice(&head.state_digest);
-        debug_assert!(digest.is_some() || head.size == 0, "only an empty log has no state digest");
+        if digest.is_none() && head.size != 0 {
+            return Err(damaged());
+        }
         Ok(Self {
             origin: head.origin,
             version: head.apply_version,

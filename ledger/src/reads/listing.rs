@@ -380,5 +380,6 @@ mod tests {
         let row = HeadRow { size: 1, peaks: vec![1; 32], state_digest: vec![2; 31], ..HeadRow::default() };
         store.commit(Changes { rows: vec![Change { table: Table::Head, key: Vec::new(), value: Some(row.encode_to_vec()) }] });
         assert!(matches!(head(&store), Err(StoreFault::Damaged { table: Table::Head, .. })));
+        assert!(matches!(crate::log::Log::open(&store), Err(StoreFault::Damaged { table: Table::Head, .. })));
     }
 }

@@ -57,7 +57,9 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
         add(gauges, [("outlet_pending_messages", "Messages queued for delivery", all.iter().map(|it| it.pending).sum())]);
     }
     let help = "Time between the newest entry and the newest one that the state commitment covers";
-    gauges.register("commitment_lag_seconds", help, ConstGauge::new(seconds_behind(node, confirmed)));
+    if let Some(lag) = commitment_lag_seconds(node, confirmed) {
+        gauges.register("commitment_lag_seconds", help, ConstGauge::new(lag));
+    }
 }
 
 fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
@@ -111,9 +113,10 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
 }
 
 /// Returns the time between the last entry below `size` and the newest entry.
-fn seconds_behind(node: &NodeContext, size: TreeSize) -> f64 {
+/// `None` if the entry is unreadable: a missing series is better than a lag of 0.
+fn commitment_lag_seconds(node: &NodeContext, size: TreeSize) -> Option<f64> {
     let newest = node.progress.borrow().last_committed.0;
-    let covered = size.0.checked_sub(1).and_then(|last| listing::entry(&*node.state.view(), EntryIndex(last)).ok().flatten());
-    let covered = covered.as_deref().and_then(entry::parse).map_or(newest, |(_, core)| core.committed_unix_ns);
-    Duration::from_nanos(newest.saturating_sub(covered)).as_secs_f64()
+    let covered = size.0.checked_sub(1).map(|last| listing::entry(&*node.state.view(), EntryIndex(last))).transpose().ok()?.flatten();
+    let covered = covered.map_or(Some(newest), |entry| Some(entry::parse(&entry)?.1.committed_unix_ns))?;
+    Some(Duration::from_nanos(newest.saturating_sub(covered)).as_secs_f64())
 }

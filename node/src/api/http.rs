@@ -165,8 +165,12 @@ async fn key_set(State(tiles): State<TileService>) -> Response {
         set
     });
     match read.await {
-        Ok(Some(set)) => ([(header::CONTENT_TYPE, "application/jwk-set+json"), (header::CACHE_CONTROL, MINUTES)], set).into_response(),
-        Ok(None) => (StatusCode::NOT_FOUND, "this node has no outlet keys\n").into_response(),
+        Ok(Ok(Some(set))) => ([(header::CONTENT_TYPE, "application/jwk-set+json"), (header::CACHE_CONTROL, MINUTES)], set).into_response(),
+        Ok(Ok(None)) => (StatusCode::NOT_FOUND, "this node has no outlet keys\n").into_response(),
+        Ok(Err(error)) => {
+            tracing::error!(%error, "cannot read the directory of outlet keys");
+            (StatusCode::INTERNAL_SERVER_ERROR, "this node cannot read its outlet keys\n").into_response()
+        }
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }

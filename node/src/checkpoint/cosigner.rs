@@ -10,7 +10,7 @@ use std::{
 };
 
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, TreeSize, entry, listing, newest_commitment};
+use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, Table, TreeSize, entry, listing, newest_commitment};
 use proofline_proto::v1::Genesis;
 use proofline_verifier::{Checkpoint, KeyError, KeyName, LogHash, TreeError, TreeHash as _, cosignature_signed_bytes};
 use thiserror::Error;
@@ -363,7 +363,8 @@ fn inconsistent(size: TreeSize, error: ConsistencyCheckError) -> CosignError {
 fn committed_ns(state: &StateDb, size: TreeSize) -> Result<u64, StoreFault> {
     let Some(last) = size.0.checked_sub(1) else { return Ok(0) };
     let entry = listing::entry(state, EntryIndex(last))?;
-    Ok(entry.as_deref().and_then(entry::parse).map_or(0, |(_, core)| core.committed_unix_ns))
+    let damaged = || StoreFault::Damaged { table: Table::Entries, key: last.to_be_bytes().to_vec() };
+    entry.map_or(Ok(0), |entry| entry::parse(&entry).map(|(_, core)| core.committed_unix_ns).ok_or_else(damaged))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! secret of a webhook, and `<outlet id>.token` a bearer token.
 //! Ids were checked where they entered the log: none of them leads out of the directory.
 
-use std::{fs, path::Path};
+use std::{fs, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use ed25519_dalek::{Signer as _, SigningKey, pkcs8::DecodePrivateKey as _};
@@ -124,13 +124,16 @@ impl KeyDirectory<'_> {
     }
 
     /// Returns the public half of every key in the directory, by id. Files without a key are skipped.
-    pub(super) fn public(&self) -> Vec<Jwk> {
-        let Ok(directory) = fs::read_dir(self.0) else { return Vec::new() };
-        let names = directory.filter_map(Result::ok).filter_map(|file| file.file_name().into_string().ok());
+    pub(super) fn public(&self) -> io::Result<Vec<Jwk>> {
+        let files: Vec<_> = match fs::read_dir(self.0) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            directory => directory?.collect::<io::Result<_>>()?,
+        };
+        let names = files.iter().filter_map(|file| file.file_name().into_string().ok());
         let mut ids: Vec<String> = names.filter_map(|name| name.strip_suffix(KEY_SUFFIX).map(str::to_owned)).collect();
         ids.sort_unstable();
         ids.truncate(KEYS_MAX);
-        ids.into_iter().filter_map(|id| self.key(&id).ok().map(|key| Jwk::new(id, &key))).collect()
+        Ok(ids.into_iter().filter_map(|id| self.key(&id).ok().map(|key| Jwk::new(id, &key))).collect())
     }
 }
 
@@ -166,5 +169,17 @@ impl Jwk {
                 Self { kty: "RSA", alg: "RS256", n: Some(n), e: Some(e), ..bare }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_key_directory_is_not_an_empty_key_set() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(KeyDirectory(file.path()).public().is_err());
+        assert_eq!(KeyDirectory(&file.path().with_extension("absent")).public().unwrap(), []);
     }
 }

@@ -38,8 +38,10 @@ struct KeySet {
 }
 
 /// Returns the public halves of this node's outlet keys as JSON; nothing without a directory of keys. Reads files.
-#[must_use]
-pub fn key_set(settings: &OutletSettings) -> Option<String> {
-    let keys = KeyDirectory(settings.keys.as_deref()?).public();
-    serde_json::to_string(&KeySet { keys }).ok()
+///
+/// # Errors
+/// If the directory cannot be read. Receivers would cache an empty set, and reject every message.
+pub fn key_set(settings: &OutletSettings) -> std::io::Result<Option<String>> {
+    let Some(directory) = settings.keys.as_deref() else { return Ok(None) };
+    Ok(Some(serde_json::to_string(&KeySet { keys: KeyDirectory(directory).public()? })?))
 }

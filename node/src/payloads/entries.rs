@@ -36,8 +36,12 @@ impl Vault {
     /// Like [`Self::entry`], but falls back to ended logs that this node can read.
     pub(crate) fn entry_in_any_log(&self, store: &StateStore, index: EntryIndex) -> Result<Option<Vec<u8>>, VaultError> {
         let state = store.view();
-        let of_ended = || listing::entry(&*store.ended().get(&state, proofline_proto::logs::log_of(index.0)).ok()??.state, index).ok()?;
-        Ok(self.entry(&*state, index)?.or_else(of_ended))
+        if let Some(entry) = self.entry(&*state, index)? {
+            return Ok(Some(entry));
+        }
+        let unreadable = |reason| VaultError::Database { action: "reading an ended log for", reason };
+        let ended = store.ended().get(&state, proofline_proto::logs::log_of(index.0)).map_err(|error| unreadable(error.to_string()))?;
+        ended.map_or(Ok(None), |ended| listing::entry(&*ended.state, index).map_err(|fault| unreadable(fault.to_string())))
     }
 
     pub(super) fn copy_entry(&self, batch: &mut WriteBatch, payload: &CommittedPayload) -> Result<(), VaultError> {
