@@ -59,7 +59,7 @@ enum RegistrationState {
 }
 
 impl NodeHost {
-    pub(super) fn member(&self) -> v1::Member {
+    pub(in crate::nodes) fn member(&self) -> v1::Member {
         let PlannedNode { node_id, name, peer, client, .. } = &self.node;
         v1::Member { node_id: *node_id, peer_address: peer.to_string(), client_address: client.to_string(), name: name.clone() }
     }
