@@ -15,7 +15,7 @@ work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
 cp ./*.js ./*.json "$work"
-install -D -t "$work/shipped" ../../../client/cli/src/command/console/static/live.js ../../../verifier/page/page.js
+install -D -t "$work/shipped" ../../../client/console/static/live.js ../../../verifier/page/page.js
 ln -s "$tools/node_modules" "$work/node_modules"
 cd "$work"
 if [ $# -gt 1 ]; then

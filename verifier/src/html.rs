@@ -4,7 +4,6 @@
 //! reverse or hide the text around it.
 
 mod appendix;
-mod describe;
 mod findings;
 mod graph;
 mod mapping;

@@ -5,15 +5,12 @@ mod query;
 mod registry;
 mod tool_map;
 
-use std::{path::PathBuf, str::FromStr, time::Duration};
+use std::{path::PathBuf, str::FromStr as _, time::Duration};
 
 use clap::{Args, ValueEnum};
 
 pub(crate) use collector::{CollectorArguments, LaneArguments};
-pub(crate) use query::{
-    DirectionName, FILTERS, FilterArguments, INTENT_WINDOW_S, KeyArguments, ScopeArguments, VerdictName, WindowArguments, WindowBound,
-    unix_ns,
-};
+pub(crate) use query::{DirectionName, FILTERS, FilterArguments, KeyArguments, ScopeArguments, VerdictName, WindowArguments, unix_ns};
 pub(crate) use registry::{PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer};
 pub(crate) use tool_map::ToolMapArguments;
 

@@ -18,11 +18,10 @@ mod log;
 mod overview;
 mod payload;
 mod query;
+mod query_result;
 mod review;
 mod rules;
-mod sealed;
 mod session;
-mod session_state;
 mod signing;
 mod suggestion;
 
@@ -31,11 +30,7 @@ use std::{cell::OnceCell, ffi::OsString};
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::{
-    arguments::GlobalOptions,
-    connection::{Connection, renew_certificate_if_due},
-    output::CommandOutput,
-};
+use crate::{arguments::GlobalOptions, output::CommandOutput};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -134,8 +129,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
     let Arguments { global, command } = arguments;
     let connected = OnceCell::new();
     let connect = || {
-        let connection = Connection::new(&global)?;
-        connected.get_or_init(|| connection.client.clone());
+        let connection = crate::connection::open(&global)?;
+        connected.get_or_init(|| connection.clone());
         Ok(connection)
     };
     let answer = match command {
@@ -157,8 +152,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Command::Cluster(it) => cluster::run(it, &global, connect).await,
         Command::Completions(it) => completions::run(it.shell),
     };
-    if let Some(client) = connected.get() {
-        renew_certificate_if_due(client).await;
+    if let Some(connection) = connected.get() {
+        connection.renew_certificate_if_due().await;
     }
     answer
 }

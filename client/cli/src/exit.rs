@@ -3,12 +3,10 @@
 use std::{io, process::ExitCode};
 
 use proofline_client::{
-    AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, Fault, HeldError,
-    JournalError, KeyFileError, LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError, ProfileError,
-    ProofError, ProposeError, Reason, Refusal, TileArchiveError,
+    AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, Fault, HeldError, JournalError, KeyFileError, MembershipError,
+    Reason, Refusal, TileArchiveError,
 };
-use proofline_ledger::Divergence;
-use proofline_verifier::{KeyError, Outcome, PolicyError, PolicyLineError, Refusal as _, TrustError};
+use proofline_views::{self as views, error::call_error};
 use thiserror::Error;
 use tonic::Code;
 
@@ -90,21 +88,7 @@ impl Exit {
 
     /// Classifies an error.
     pub(crate) fn of(error: &anyhow::Error) -> Self {
-        if let Some(error) = operation_error(error) {
-            return error.kind().into();
-        }
-        if error.is::<UsageError>() {
-            return Self::Usage;
-        }
-        if let Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) = policy_error(error) {
-            return Self::Undecided;
-        }
-        match error.downcast_ref::<TrustError>().map(TrustError::outcome) {
-            Some(Outcome::Failed) => Self::ProvenWrong,
-            Some(Outcome::NotChecked | Outcome::Passed) => Self::Undecided,
-            None if error.is::<Divergence>() => Self::ProvenWrong,
-            None => Self::Failed,
-        }
+        if error.is::<UsageError>() { Self::Usage } else { views::error::kind(error).into() }
     }
 }
 
@@ -126,48 +110,6 @@ impl From<Exit> for ExitCode {
     }
 }
 
-fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
-    match error.downcast_ref::<ProfileError>() {
-        Some(ProfileError::Policy { source, .. }) => Some(source),
-        Some(_) | None => error.downcast_ref(),
-    }
-}
-
-/// Finds an error of one type.
-type ErrorDowncast = fn(&anyhow::Error) -> Option<&dyn OperationError>;
-
-/// The errors of the client library that a command may end with.
-const OPERATION_ERRORS: [ErrorDowncast; 15] = [
-    find::<AppendError>,
-    find::<CallError>,
-    find::<CommandError>,
-    find::<EvidenceExportError>,
-    find::<ExportError>,
-    find::<HeldError>,
-    find::<LineageError>,
-    find::<MembershipError>,
-    find::<PayloadError>,
-    find::<ProofError>,
-    find::<ProposeError>,
-    find::<PolicyDerivationError>,
-    find::<TileArchiveError>,
-    find::<BackupError>,
-    find::<BackupUpdateError>,
-];
-
-fn find<T: OperationError + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&dyn OperationError> {
-    error.downcast_ref::<T>().map(|found| found as &dyn OperationError)
-}
-
-fn operation_error(error: &anyhow::Error) -> Option<&dyn OperationError> {
-    OPERATION_ERRORS.iter().find_map(|find| find(error))
-}
-
-/// Finds the call that failed, through the errors that carry one.
-pub(crate) fn call_error(error: &anyhow::Error) -> Option<&CallError> {
-    operation_error(error)?.call()
-}
-
 /// Names an error for scripts: the reason that the ledger gave, else the name of the exit code.
 pub(crate) fn code(error: &anyhow::Error) -> &'static str {
     let refusal = match error.downcast_ref() {
@@ -178,12 +120,6 @@ pub(crate) fn code(error: &anyhow::Error) -> &'static str {
         None | Some(Reason::Unnamed) => Exit::of(error).name(),
         Some(reason) => reason.as_str(),
     }
-}
-
-/// Returns whether the error is about an unknown session.
-pub(crate) fn is_unknown_session(error: &anyhow::Error) -> bool {
-    let refusal = call_error(error).and_then(CallError::refusal);
-    refusal.is_some_and(|it| matches!(it.reason, Reason::UnknownSession | Reason::UnknownSubject))
 }
 
 /// Returns the hint for an error, if there is one.
@@ -368,9 +304,11 @@ fn hint_of_code(code: Code) -> Option<&'static str> {
 mod tests {
     use std::time::Duration;
 
-    use super::*;
     use anyhow::Context as _;
-    use proofline_client::LaneError;
+    use proofline_client::{ExportError, LaneError, LineageError, PayloadError, ProposeError};
+    use proofline_ledger::Divergence;
+
+    use super::*;
 
     fn gave_up(last: Fault) -> CallError {
         CallError::GaveUp { within: Duration::from_secs(1), attempts: 2, endpoint: "https://node:1".to_owned(), last: Box::new(last) }

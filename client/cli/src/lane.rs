@@ -4,10 +4,10 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use proofline_client::{Collector, LaneName, LaneSigner, Proposer};
+use proofline_views::Connection;
 
 use crate::{
     arguments::{CollectorArguments, LaneArguments},
-    connection::Connection,
     exit::UsageError,
     file_name::file_name,
     identity::{NamedKey, ProfileIdentity},

@@ -4,9 +4,7 @@
 
 mod arguments;
 mod command;
-mod command_file;
 mod connection;
-mod describe;
 mod exit;
 mod file_name;
 mod identity;
@@ -20,17 +18,15 @@ mod payload_record;
 mod progress;
 mod prompt;
 mod usage;
-mod watch;
 
 use std::{io, process::ExitCode};
 
 use clap::CommandFactory as _;
-use proofline_forms as form;
 use proofline_verifier::escape;
+use proofline_views::error::in_one_line;
 use tracing_subscriber::EnvFilter;
 
-use crate::output::in_one_line;
-use crate::{arguments::OutputFormat, command::Arguments, exit::Exit};
+use self::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Runs the command line of this process. `version` is what `--version` prints.
 #[must_use]

@@ -1,39 +1,44 @@
 //! Standard output: tables for people, versioned JSON for scripts. Both are safe for terminals.
 
+mod entry_table;
 mod lines;
 
 use std::io::{self, Write as _};
 
 use comfy_table::{ContentArrangement, Table, presets};
 use proofline_verifier::{escape, escape_json};
-use serde_json::{Value, json};
+use proofline_views::{Document, report::ErrorReport};
+use serde_json::Value;
 
-pub(crate) use self::lines::lines;
+pub(crate) use self::{
+    entry_table::{EntryRow, entry_table},
+    lines::lines,
+};
 use crate::{arguments::OutputFormat, exit::Exit};
 
 /// Line width without a terminal.
 const WIDTH_WITHOUT_TERMINAL: usize = 100;
 
-/// The result of a command, as text and as JSON.
-#[derive(Debug)]
+/// The result of a command: text for people, and a document for scripts.
 pub(crate) struct CommandOutput {
-    /// Name and version of the JSON form.
-    pub(crate) schema: &'static str,
-    /// An object; `schema` is added to it. Null if the command streamed its output.
-    pub(crate) json: Value,
-    /// For people.
     pub(crate) text: String,
-    /// A note for standard error, so that it does not count as a row.
-    pub(crate) note: String,
-    /// The exit code.
+    /// `None` if everything was printed along the way.
+    document: Option<Box<dyn Fn() -> serde_json::Result<Value> + Send + Sync>>,
+    /// More text, for standard error, so that it is not among the lines that a script counts.
+    note: String,
     pub(crate) exit: Exit,
-    /// The error that ended a partly completed command.
+    /// The error that ended the command after a part of it was done.
     pub(crate) failure: Option<anyhow::Error>,
 }
 
 impl CommandOutput {
-    pub(crate) fn new(schema: &'static str, json: Value, text: String) -> Self {
-        Self { schema, json, text, note: String::new(), exit: Exit::Done, failure: None }
+    pub(crate) fn new(text: String, document: impl Document + Send + Sync + 'static) -> Self {
+        Self { text, document: Some(Box::new(move || document.to_json())), ..Self::printed() }
+    }
+
+    /// The output of a command that has printed everything already.
+    pub(crate) fn printed() -> Self {
+        Self { text: String::new(), document: None, note: String::new(), exit: Exit::Done, failure: None }
     }
 
     /// Adds a note for standard error.
@@ -50,42 +55,20 @@ impl CommandOutput {
         Self { exit: Exit::of(&error), failure: Some(error), ..self }
     }
 
-    /// Names the unverified data that the result depends on.
-    pub(crate) fn with_unproven(mut self, word: &str) -> Self {
-        self.text.push_str("not proven: ");
-        self.text.push_str(word);
-        self.text.push('\n');
-        if let Some(object) = self.json.as_object_mut() {
-            object.insert("not_proven".to_owned(), Value::from(vec![word]));
-        }
-        self
-    }
-
     /// Prints the result in the given format.
     pub(crate) fn print(&self, format: OutputFormat) -> io::Result<()> {
         match format {
-            OutputFormat::Json if self.json.is_null() => Ok(()),
+            OutputFormat::Json => self.document.as_ref().map_or(Ok(()), |document| print_text(&escape_json(&format!("{:#}", document()?)))),
             OutputFormat::Table => {
                 print_text(&self.text)?;
-                // Report an empty list on standard error, so that counting lines gives 0.
-                let is_empty_list = self.text.is_empty() && !self.json.is_null() && self.failure.is_none();
-                let empty = is_empty_list.then_some("nothing to list");
-                let beside = empty.into_iter().chain(Some(&*self.note).filter(|it| !it.is_empty()));
-                beside.for_each(|line| anstream::eprintln!("{line}"));
+                // An empty list says so on standard error, so that a script that counts lines counts none.
+                let is_empty_list = self.text.is_empty() && self.document.is_some() && self.failure.is_none();
+                let notes = is_empty_list.then_some("nothing to list").into_iter().chain(Some(&*self.note).filter(|note| !note.is_empty()));
+                notes.for_each(|line| anstream::eprintln!("{line}"));
                 Ok(())
             }
-            OutputFormat::Json => print_json(self.schema, &self.json, JsonLayout::Pretty),
         }
     }
-}
-
-/// How a JSON document is laid out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JsonLayout {
-    /// Over several lines.
-    Pretty,
-    /// On one line: for streams.
-    Line,
 }
 
 /// Prints lines that hold nothing unescaped.
@@ -106,32 +89,19 @@ pub(crate) fn merged(mut object: Value, more: Value) -> Value {
     object
 }
 
-/// Prints one document.
-pub(crate) fn print_json(schema: &str, object: &Value, layout: JsonLayout) -> io::Result<()> {
-    let document = merged(json!({ "schema": schema }), object.clone());
-    let text = match layout {
-        JsonLayout::Pretty => serde_json::to_string_pretty(&document)?,
-        JsonLayout::Line => serde_json::to_string(&document)?,
-    };
-    print_text(&escape_json(&text))
+/// Prints one document of a stream, on one line.
+pub(crate) fn print_json(document: &impl Document) -> io::Result<()> {
+    print_text(&escape_json(&document.to_json()?.to_string()))
 }
 
-/// Formats an error with its causes, each once: many errors already include their source.
-pub(crate) fn in_one_line(error: &anyhow::Error) -> String {
-    let mut line = String::new();
-    for cause in error.chain().map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" ")) {
-        if line.is_empty() {
-            line = cause;
-        } else if !line.contains(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    line
+/// Formats the inputs of a result that one node reported without a proof.
+pub(crate) fn not_proven(inputs: &[&str]) -> String {
+    inputs.iter().map(|input| format!("not proven: {input}\n")).collect()
 }
 
 /// Prints an error for scripts. On one line, because those of a stream may be before it.
-pub(crate) fn print_error(code: &str, message: &str, hint: Option<&str>) -> io::Result<()> {
-    print_json("proofline.error/v1", &json!({ "code": code, "message": message, "hint": hint }), JsonLayout::Line)
+pub(crate) fn print_error(code: &'static str, message: &str, hint: Option<&str>) -> io::Result<()> {
+    print_json(&ErrorReport { code, message: message.to_owned(), hint: hint.map(str::to_owned) })
 }
 
 /// Lays rows out under their headings, as wide as the terminal allows; nothing without rows. Every cell is escaped.

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use proofline_client::{Client, IfExists, write_file};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::{JoinRequest, RootStore, new_passphrase, passphrase};
@@ -78,7 +79,7 @@ pub enum CaCommand {
 }
 
 /// One step that a command completed: a line of its output.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum CaStep {
     /// The root keys were created.

@@ -38,7 +38,7 @@ for unit in proofline-node proofline-relay; do
 done
 install -D -m 644 -t "$root/usr/lib/systemd/user" "$here/proofline-console.service"
 desktop-file-install --dir "$root/usr/share/applications" "$here/proofline-console.desktop"
-install -D -m 644 "$sources/client/cli/src/command/console/static/icon.svg" "$root/usr/share/icons/hicolor/scalable/apps/proofline.svg"
+install -D -m 644 "$sources/client/console/static/icon.svg" "$root/usr/share/icons/hicolor/scalable/apps/proofline.svg"
 install -D -m 644 -t "$root/usr/share/proofline" "$programs/proofline-verify.html"
 install -D -m 644 -t "$root/usr/share/proofline/monitoring" "$sources"/cluster/deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
 install -D -m 644 -t "$root/usr/share/proofline/kubernetes" "$sources"/cluster/deploy/kubernetes/*.yaml

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use proofline_proto::v1;
 use v1::entry_core::Body;
-use v1::event::Body as EventBody;
 
 use crate::completeness::LogSegment;
 use crate::coverage::{CoverageGap, WatchCoverage};
+use crate::describe::{entry_kind, event_kind};
 use crate::entry::LogEntry;
 use crate::policy::LogEnd;
 use crate::report::{CheckName, Completeness, Fact, NotProven, Report};
@@ -166,51 +166,4 @@ pub(super) fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
 pub(crate) fn verdict(decision: &v1::Decision) -> String {
     let name = v1::Verdict::try_from(decision.verdict).map(|verdict| verdict.as_str_name().trim_start_matches("VERDICT_").to_owned());
     name.unwrap_or_else(|_| format!("verdict {}", decision.verdict))
-}
-
-pub(crate) fn entry_kind(body: &Body) -> &'static str {
-    match body {
-        Body::Event(_) => "event",
-        Body::Genesis(_) => "genesis",
-        Body::Command(_) => "command",
-        Body::Rejection(_) => "rejection",
-        Body::Equivocation(_) => "equivocation",
-        Body::LaneOpened(_) => "lane opened",
-        Body::LaneClosed(_) => "lane closed",
-        Body::Containment(_) => "containment",
-        Body::OutletDelivery(_) => "outlet delivery",
-        Body::StateCommitment(_) => "state commitment",
-        Body::AccessRecorded(_) => "access recorded",
-        Body::ErasureDeferred(_) => "erasure deferred",
-        Body::LogEnded(_) => "log ended",
-        Body::InheritedCollector(_) => "inherited collector",
-    }
-}
-
-pub(crate) fn event_kind(body: &EventBody) -> &'static str {
-    match body {
-        EventBody::RunStarted(_) => "run started",
-        EventBody::RunEnded(_) => "run ended",
-        EventBody::IntentDeclared(_) => "intent declared",
-        EventBody::ModelCall(_) => "model call",
-        EventBody::ActionIntent(_) => "action intent",
-        EventBody::ActionOutcome(_) => "action outcome",
-        EventBody::DataAccess(_) => "data access",
-        EventBody::McpConnected(_) => "MCP connected",
-        EventBody::SubAgentSpawned(_) => "sub-agent spawned",
-        EventBody::HandedOff(_) => "handed off",
-        EventBody::CredentialIssued(_) => "credential issued",
-        EventBody::CredentialUsed(_) => "credential used",
-        EventBody::CredentialRevoked(_) => "credential revoked",
-        EventBody::PolicyDecision(_) => "policy decision",
-        EventBody::ApprovalRequested(_) => "approval requested",
-        EventBody::ApprovalResolved(_) => "approval resolved",
-        EventBody::StepUpCleared(_) => "step-up cleared",
-        EventBody::MemoryAccess(_) => "memory access",
-        EventBody::ToolDefined(_) => "tool defined",
-        EventBody::AgentSeen(_) => "agent seen",
-        EventBody::IdentityLinked(_) => "identity linked",
-        EventBody::Heartbeat(_) => "heartbeat",
-        EventBody::Annotation(_) => "annotation",
-    }
 }

@@ -6,14 +6,12 @@ use proofline_proto::v1::Dimension;
 
 use super::text::{safe, short};
 use crate::completeness::{EntryKey, EntryKeys, dimension_name};
+use crate::graph_layout::{BoxSize, GraphBox, GraphLayout};
 
 /// Maximum number of nodes drawn in one layer; the rest are counted.
 const LAYER_NODES_MAX: usize = 15;
 const LAYERS: usize = 4;
-const WIDTH: usize = 210;
-const HEIGHT: usize = 26;
-const COLUMN: usize = 290;
-const ROW: usize = 36;
+const BOX: BoxSize = BoxSize { width: 210, height: 26, column_step: 290, row_step: 36 };
 const LABEL_CHARACTERS: usize = 30;
 
 /// The keys and edges collected from entries.
@@ -22,13 +20,6 @@ pub(super) struct LineageGraph {
     /// Entries that carry each key.
     nodes: BTreeMap<EntryKey, u64>,
     edges: BTreeSet<(EntryKey, EntryKey)>,
-}
-
-/// A node's grid cell. Nodes beyond the limit of their layer share one cell.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct GridCell {
-    layer: usize,
-    row: usize,
 }
 
 impl LineageGraph {
@@ -51,47 +42,39 @@ impl LineageGraph {
 
     /// Renders the graph; empty if there are no nodes.
     pub(super) fn draw(&self) -> String {
-        let (places, left_out) = self.layout();
-        let rows = places.values().map(|place| place.row + 1).max().unwrap_or(0);
-        if rows == 0 {
+        let edges = self.edges.iter().map(|(from, to)| (from, to));
+        let GraphLayout { boxes, paths, width, height } = GraphLayout::new((0..LAYERS).map(|number| self.column(number)), edges, BOX);
+        if boxes.is_empty() {
             return String::new();
         }
-        let (width, height) = (COLUMN * (LAYERS - 1) + WIDTH + 20, rows * ROW + 20);
-        let lines: BTreeSet<(GridCell, GridCell)> = self
-            .edges
-            .iter()
-            .filter_map(|(from, to)| Some((*places.get(from)?, *places.get(to)?)))
-            .filter(|(from, to)| from != to)
-            .collect();
-        let lines: String = lines.into_iter().map(|(from, to)| line(from, to)).collect();
-        let boxes: String =
-            places.iter().filter(|(_, place)| place.row < LAYER_NODES_MAX).map(|(key, place)| self.node(key, *place)).collect();
-        let counted: String = left_out.iter().map(|(layer, count)| counted(*layer, *count)).collect();
+        let paths: String = paths.iter().map(|path| format!("<path d=\"{path}\"/>")).collect();
+        let boxes: String = boxes.iter().map(|it| self.node(it)).collect();
         format!(
-            "<svg viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\" role=\"img\" aria-label=\"Lineage\">{lines}{boxes}{counted}</svg>"
+            "<svg viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\" role=\"img\" aria-label=\"Lineage\">{paths}{boxes}</svg>"
         )
     }
 
-    /// Assigns each node a cell, most frequent first, and counts the nodes of each layer that share the overflow cell.
-    fn layout(&self) -> (BTreeMap<EntryKey, GridCell>, BTreeMap<usize, usize>) {
-        let (mut places, mut left_out) = (BTreeMap::new(), BTreeMap::new());
-        for of in 0..LAYERS {
-            let mut keys: Vec<_> = self.nodes.iter().filter(|(key, _)| layer(key.dimension) == Some(of)).collect();
-            keys.sort_by(|(one, first), (other, second)| second.cmp(first).then(one.cmp(other)));
-            if keys.len() > LAYER_NODES_MAX {
-                left_out.insert(of, keys.len() - LAYER_NODES_MAX);
-            }
-            for (row, (key, _)) in keys.into_iter().enumerate() {
-                places.insert(key.clone(), GridCell { layer: of, row: row.min(LAYER_NODES_MAX) });
-            }
-        }
-        (places, left_out)
+    /// Returns the boxes of a layer, the most frequent key first. The keys beyond the limit share the last box.
+    fn column(&self, number: usize) -> Vec<Vec<&EntryKey>> {
+        let mut counted: Vec<_> = self.nodes.iter().filter(|(key, _)| layer(key.dimension) == Some(number)).collect();
+        counted.sort_by(|(one, first), (other, second)| second.cmp(first).then(one.cmp(other)));
+        let mut keys: Vec<_> = counted.into_iter().map(|(key, _)| key).collect();
+        let rest = (keys.len() > LAYER_NODES_MAX).then(|| keys.split_off(LAYER_NODES_MAX));
+        keys.into_iter().map(|key| vec![key]).chain(rest).collect()
     }
 
-    fn node(&self, key: &EntryKey, cell: GridCell) -> String {
-        let count = self.nodes.get(key).copied().unwrap_or(0);
-        let title = format!("{} {}, in {count} entries", dimension_name(key.dimension), key.value);
-        boxed(cell, &safe(&title), &short(label(key), LABEL_CHARACTERS))
+    fn node(&self, GraphBox { keys, column, x, y }: &GraphBox<&EntryKey>) -> String {
+        let (title, label) = match keys.as_slice() {
+            [key] => {
+                let count = self.nodes.get(*key).copied().unwrap_or(0);
+                (safe(&format!("{} {}, in {count} entries", dimension_name(key.dimension), key.value)), short(label(key), LABEL_CHARACTERS))
+            }
+            rest => (format!("and {} more", rest.len()), format!("and {} more", rest.len())),
+        };
+        let (BoxSize { width, height, .. }, text_x, text_y) = (BOX, x + 8, y + 17);
+        format!(
+            "<g class=\"l{column}\"><title>{title}</title><rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" rx=\"4\"/><text x=\"{text_x}\" y=\"{text_y}\">{label}</text></g>"
+        )
     }
 }
 
@@ -101,38 +84,6 @@ fn label(key: &EntryKey) -> &str {
         (Dimension::Principal, Some((_, subject))) => subject,
         _ => &key.value,
     }
-}
-
-fn counted(layer: usize, count: usize) -> String {
-    let label = format!("and {count} more");
-    boxed(GridCell { layer, row: LAYER_NODES_MAX }, &label, &label)
-}
-
-/// Renders a box with a title; both texts must be escaped already.
-fn boxed(cell: GridCell, title: &str, label: &str) -> String {
-    let (x, y) = (10 + cell.layer * COLUMN, 10 + cell.row * ROW);
-    format!(
-        "<g class=\"l{}\"><title>{title}</title><rect x=\"{x}\" y=\"{y}\" width=\"{WIDTH}\" height=\"{HEIGHT}\" rx=\"4\"/><text x=\"{}\" y=\"{}\">{label}</text></g>",
-        cell.layer,
-        x + 8,
-        y + 17
-    )
-}
-
-fn line(from: GridCell, to: GridCell) -> String {
-    let middle = |place: GridCell| 10 + place.row * ROW + HEIGHT / 2;
-    let left = |place: GridCell| 10 + place.layer * COLUMN;
-    let right = |place: GridCell| left(place) + WIDTH;
-    let (y1, y2) = (middle(from), middle(to));
-    // Sessions lead to sessions too: those lines leave and arrive on the right.
-    let (x1, x2, bend1, bend2) = if from.layer == to.layer {
-        (right(from), right(to), right(from) + 40, right(to) + 40)
-    } else if from.layer < to.layer {
-        (right(from), left(to), right(from) + 40, left(to).saturating_sub(40))
-    } else {
-        (left(from), right(to), left(from).saturating_sub(40), right(to) + 40)
-    };
-    format!("<path d=\"M{x1} {y1}C{bend1} {y1} {bend2} {y2} {x2} {y2}\"/>")
 }
 
 fn layer(dimension: Dimension) -> Option<usize> {

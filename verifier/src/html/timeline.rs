@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
 
-use super::describe;
 use super::text::{safe, short};
+use crate::describe;
 use crate::entry::LogEntry;
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
@@ -78,7 +78,7 @@ impl TimelineRow {
             agent,
             initiator: initiator.map(|it| Initiator { issuer: it.issuer.clone(), subject: it.subject.clone() }).unwrap_or_default(),
             session: entry.session.as_ref().map(|place| place.session_id.clone()).unwrap_or_default(),
-            action: describe::of_entry(entry),
+            action: describe::entry(entry),
             verdict: entry.decision.as_ref().map_or(Verdict::Unspecified, v1::Decision::verdict),
             findings,
             is_event: event.is_some(),

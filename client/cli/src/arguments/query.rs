@@ -1,15 +1,15 @@
 //! Arguments that queries share: start keys, scope, window and filters.
 
-use std::str::FromStr;
-
 use clap::{Args, ValueEnum};
 use proofline_proto::v1::{Dimension, LineageDirection, Verdict};
+use proofline_views::{
+    self as views,
+    lineage::{Window, WindowBound},
+};
 
 /// Help heading of the options that limit a query. It follows the start keys.
 const SCOPE: &str = "Scope";
 pub(crate) const FILTERS: &str = "Filters";
-/// Default time after an intent within which it explains an access.
-pub(crate) const INTENT_WINDOW_S: u64 = 300;
 
 /// Start keys of a query; each is repeatable.
 #[derive(Clone, Debug, Default, Args)]
@@ -165,27 +165,13 @@ impl VerdictName {
     }
 }
 
-/// A bound of a window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WindowBound {
-    Index(u64),
-    UnixNs(u64),
-}
-
-impl FromStr for WindowBound {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if let Ok(index) = text.parse() {
-            return Ok(Self::Index(index));
-        }
-        unix_ns(text).map(Self::UnixNs).map_err(|_| "expected an entry index or an RFC 3339 time, such as 2026-07-01T00:00:00Z".to_owned())
-    }
-}
-
 /// Parses an RFC 3339 time into nanoseconds since the Unix epoch.
-pub(crate) fn unix_ns(text: &str) -> Result<u64, String> {
-    let time: Option<jiff::Timestamp> = text.parse().ok();
-    let unix_ns = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok()).filter(|unix_ns| *unix_ns > 0);
-    unix_ns.ok_or_else(|| "expected an RFC 3339 time, such as 2026-07-01T00:00:00Z".to_owned())
+pub(crate) fn unix_ns(text: &str) -> Result<u64, &'static str> {
+    views::clock::parse_time(text).ok_or("expected an RFC 3339 time, such as 2026-07-01T00:00:00Z")
+}
+
+impl From<WindowArguments> for Window {
+    fn from(WindowArguments { from, to, purpose }: WindowArguments) -> Self {
+        Self { from, to, purpose }
+    }
 }

@@ -10,8 +10,9 @@ pub(super) mod role;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proofline_views::Connection;
 
-use crate::{connection::Connection, output::CommandOutput};
+use crate::output::CommandOutput;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessCommand {

@@ -6,19 +6,15 @@ pub(crate) mod tool;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection, agent::Agent, describe};
 
 use super::signing::submit;
 use crate::{
     arguments::SigningArguments,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, line_width, lines},
 };
 
-const PAGE_SIZE: u32 = 500;
 const HEADINGS: [&str; 7] = ["AGENT", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER", "REVOCATION", "REVISION"];
 /// Column shares. Other commands take the agent id, so it is truncated last.
 const SHARES: [usize; 7] = [16, 16, 16, 2, 2, 1, 1];
@@ -180,31 +176,18 @@ async fn register(arguments: AgentRegistration, connection: &Connection) -> Resu
 }
 
 pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<CommandOutput> {
-    let found = agents(tenant, state.map_or(v1::AgentState::Unspecified, Into::into), connection).await?;
-    let json = found.iter().map(|it| form::to_json("AgentSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    let text = lines(HEADINGS, SHARES, found.into_iter().map(row), line_width());
-    Ok(CommandOutput::new("proofline.agents/v1", json!({ "agents": json }), text))
+    let list = views::agent::list(tenant, state.map(Into::into), connection).await?.value;
+    Ok(CommandOutput::new(lines(HEADINGS, SHARES, list.agents.iter().map(row), line_width()), list))
 }
 
-/// Lists the agents of a tenant in a state; `Unspecified` means any.
-pub(super) async fn agents(tenant: &str, state: v1::AgentState, connection: &Connection) -> Result<Vec<v1::AgentSummary>, CallError> {
-    let ask = |link: Link, after_agent_id| {
-        let request = v1::ListAgentsRequest { tenant_id: tenant.to_owned(), state: state.into(), after_agent_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_agents(request).await }
-    };
-    connection.all_pages(ask, |page| (page.agents, page.next_after)).await
-}
-
-fn row(agent: v1::AgentSummary) -> [String; 7] {
-    let state = agent.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase();
-    let seen = if agent.first_seen_unix_ns == 0 { String::new() } else { describe::time(agent.first_seen_unix_ns) };
+fn row(agent: &Agent) -> [String; 7] {
     [
-        agent.agent_id,
-        state,
-        seen,
-        agent.business_owner,
-        agent.technical_owner,
+        agent.agent_id.clone(),
+        agent.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase(),
+        agent.first_event().map_or_else(String::new, |first| describe::time(first.unix_ns)),
+        agent.business_owner.clone(),
+        agent.technical_owner.clone(),
         agent.revocation_paths.join(" "),
-        agent.deployment.map(|it| it.revision).unwrap_or_default(),
+        agent.deployment.as_ref().map_or_else(String::new, |deployment| deployment.revision.clone()),
     ]
 }

@@ -1,26 +1,22 @@
 //! `proofline approval`
 
-pub(super) mod call;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use proofline_client::Link;
-use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{
+    self as views, Connection, Listing,
+    approval::{Approval, ApprovalState, StaleReason},
+    describe,
+};
 
-use self::call::PendingCall;
 use super::signing::submit;
 use crate::{
     arguments::SigningArguments,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, facts, table},
 };
 
-const PAGE_SIZE: u32 = 1_000;
 /// Limit of calls per list whose arguments are read: each read adds a log entry.
 pub(super) const READ_MAX: usize = 50;
 /// Characters of a call that a list shows.
@@ -100,13 +96,13 @@ pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Re
         ApprovalCommand::Grant(it) => answer(it, v1::Verdict::Allow, connection).await,
         ApprovalCommand::Deny(it) => answer(it, v1::Verdict::Deny, connection).await,
         ApprovalCommand::Withdraw { intent, tenant, reason, signing } => {
-            let granted = request_at(intent, &tenant, true, connection).await?;
+            let granted = views::approval::find(intent, &tenant, Listing::All, connection).await?.value;
             let granted = granted.with_context(|| format!("entry {intent} of tenant {tenant} was never approved"))?;
             let withdrawal = v1::WithdrawApproval {
-                tenant_id: granted.tenant_id,
-                session_id: granted.session_id,
+                tenant_id: granted.tenant_id.clone(),
+                session_id: granted.session_id.clone(),
                 intent_index: granted.intent_index,
-                action_digest: granted.action_digest,
+                action_digest: granted.action_digest.clone(),
                 reason,
             };
             submit(Action::WithdrawApproval(withdrawal), &signing, connection).await
@@ -116,61 +112,31 @@ pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Re
 
 /// Lists approval requests. JSON has all unresolved ones, each with a `live` flag; the table has only the live ones unless `all` is set.
 async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) -> Result<CommandOutput> {
-    let (mut json, mut rows, mut read, mut moot) = (Vec::new(), Vec::new(), 0, Vec::new());
-    for asked in approvals(tenant, answered, connection).await? {
-        let why_moot = StaleReason::of(&asked, now_ns());
-        moot.extend(why_moot);
-        let is_shown = all || why_moot.is_none();
-        let is_read = is_shown && asked.verdict() == v1::Verdict::Unspecified && read < READ_MAX;
-        read += usize::from(is_read);
-        let call = if is_read { PendingCall::read(&asked, connection).await? } else { PendingCall::named(&asked)? };
-        json.push(json_of(&asked, &call)?);
-        if is_shown {
-            let shown = if is_read { call.truncated(CALL_CHARACTERS) } else { call.tool };
-            rows.push(row(asked, shown));
+    let mut list = views::approval::list(tenant, Listing::all_if(answered), connection).await?.value;
+    let (mut rows, mut read, mut stale) = (Vec::new(), 0, Vec::new());
+    for request in &mut list.approvals {
+        if !all && let ApprovalState::Stale(reason) = request.state() {
+            stale.push(reason);
+        } else if request.verdict() == v1::Verdict::Unspecified && read < READ_MAX {
+            read += 1;
+            request.read_arguments(connection).await?;
+            rows.push(row(request, request.call.truncated(CALL_CHARACTERS)));
+        } else {
+            rows.push(row(request, request.call.tool.clone()));
         }
     }
     let headings = ["INTENT", "ASKED", "SESSION", "AGENT", "FOR", "RULES", "STATE", "CALL"];
-    let answer = CommandOutput::new("proofline.approvals/v1", json!({ "approvals": json }), table(headings, rows));
-    Ok(if all { answer } else { answer.with_note(left_out(&moot)) })
-}
-
-/// Why an unresolved approval request is no longer pending.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StaleReason {
-    /// The event happened long before it was recorded: it was imported.
-    Imported,
-    /// It was not resolved within a day.
-    Expired,
-    /// This entry shows that the action ran or was abandoned, or that its run or session ended.
-    Finished(u64),
-}
-
-impl StaleReason {
-    fn of(request: &v1::Approval, now_ns: u64) -> Option<Self> {
-        // Nodes of earlier releases do not say when the event happened.
-        let is_past = request.observed_unix_ns != 0 && request.asked_unix_ns.saturating_sub(request.observed_unix_ns) > APPROVAL_WAITS_NS;
-        match (request.verdict(), request.over_by_index) {
-            (v1::Verdict::Unspecified, _) if is_past => Some(Self::Imported),
-            (v1::Verdict::Unspecified, index @ 1..) => Some(Self::Finished(index)),
-            (v1::Verdict::Unspecified, 0) if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Some(Self::Expired),
-            _ => None,
-        }
-    }
-}
-
-pub(super) fn now_ns() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+    Ok(CommandOutput::new(table(headings, rows), list).with_note(left_out(&stale)))
 }
 
 /// Describes how many approval requests a list omits, and why.
-fn left_out(moot: &[StaleReason]) -> String {
-    let count = |wanted: StaleReason| moot.iter().filter(|it| **it == wanted).count();
+fn left_out(stale: &[StaleReason]) -> String {
+    let count = |wanted: StaleReason| stale.iter().filter(|it| **it == wanted).count();
     let (past, lapsed) = (count(StaleReason::Imported), count(StaleReason::Expired));
     let reasons = [
         (past, "happened more than a day before they were recorded"),
         (lapsed, "expired without an answer"),
-        (moot.len() - past - lapsed, "finished without an answer"),
+        (stale.len() - past - lapsed, "finished without an answer"),
     ];
     let reasons: Vec<_> = reasons.iter().filter(|(count, _)| *count > 0).map(|(count, why)| format!("{count} {why}")).collect();
     if reasons.is_empty() { String::new() } else { format!("not listed: {} (use --all)", reasons.join("; ")) }
@@ -178,98 +144,40 @@ fn left_out(moot: &[StaleReason]) -> String {
 
 /// Shows one action as a whole.
 async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let asked = request_at(intent, tenant, true, connection).await?;
-    let asked = asked.with_context(|| format!("entry {intent} of tenant {tenant} never needed an approval"))?;
-    let call = PendingCall::read(&asked, connection).await?;
-    let json = json_of(&asked, &call)?;
-    let said = call.to_string();
-    let [intent, at, session, agent, requester, rules, state, _] = row(asked, String::new());
-    let text = facts([
-        ("intent", intent),
-        ("asked", at),
-        ("session", session),
-        ("agent", agent),
-        ("for", requester),
-        ("rules", rules),
-        ("state", state),
-        ("call", said),
-    ]);
-    Ok(CommandOutput::new("proofline.approval/v1", json, text))
+    let request = views::approval::find(intent, tenant, Listing::All, connection).await?.value;
+    let mut request = request.with_context(|| format!("entry {intent} of tenant {tenant} never needed an approval"))?;
+    request.read_arguments(connection).await?;
+    let names = ["intent", "asked", "session", "agent", "for", "rules", "state", "call"];
+    Ok(CommandOutput::new(facts(Vec::from_iter(names.into_iter().zip(row(&request, request.call.to_string())))), request))
 }
 
-fn json_of(request: &v1::Approval, call: &PendingCall) -> Result<serde_json::Value> {
-    let mut json = form::to_json("Approval", request)?;
-    if let Some(members) = json.as_object_mut() {
-        members.insert("call".to_owned(), call.json());
-        members.insert("live".to_owned(), json!(is_pending(request)));
-    }
-    Ok(json)
-}
-
-pub(super) async fn approvals(tenant: &str, answered: bool, connection: &Connection) -> Result<Vec<v1::Approval>> {
-    let (mut found, mut after) = (Vec::new(), 0);
-    loop {
-        let page = page(tenant, answered, after, PAGE_SIZE, connection).await?;
-        found.extend(page.approvals);
-        if page.next_after == 0 {
-            return Ok(found);
-        }
-        after = page.next_after;
-    }
-}
-
-async fn page(tenant: &str, answered: bool, after: u64, page_size: u32, connection: &Connection) -> Result<v1::ListApprovalsResponse> {
-    let call = |link: Link| {
-        let request = v1::ListApprovalsRequest { tenant_id: tenant.to_owned(), answered, page_size, after_intent_index: after };
-        async move { link.control_api().list_approvals(request).await }
-    };
-    Ok(connection.client.call(call).await?)
-}
-
-/// Returns the approval request of one intent, by reading a page of one that starts at it.
-pub(super) async fn request_at(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
-    let found = page(tenant, answered, intent.saturating_sub(1), 1, connection).await?.approvals;
-    Ok(found.into_iter().find(|asked| asked.intent_index == intent))
-}
-
-pub(super) fn is_pending(request: &v1::Approval) -> bool {
-    request.verdict() == v1::Verdict::Unspecified && StaleReason::of(request, now_ns()).is_none()
-}
-
-pub(super) fn state(request: &v1::Approval) -> String {
-    match (request.verdict(), request.used_by_index) {
-        (v1::Verdict::Unspecified, _) => match StaleReason::of(request, now_ns()) {
-            None => "waits".to_owned(),
-            Some(StaleReason::Imported) => "imported".to_owned(),
-            Some(StaleReason::Expired) => "expired".to_owned(),
-            Some(StaleReason::Finished(index)) => format!("over by entry {index}"),
-        },
-        _ if request.withdrawn_index != 0 => format!("withdrawn by entry {}", request.withdrawn_index),
-        (verdict, 0) => format!("{} until {}", describe::verdict(verdict), describe::time(request.expires_unix_ns)),
-        (_, index) => format!("used by entry {index}"),
-    }
-}
-
-fn row(request: v1::Approval, call: String) -> [String; 8] {
-    let state = state(&request);
-    let requester = request.requester.map(|it| it.subject).unwrap_or_default();
-    let asked = describe::time(request.asked_unix_ns);
-    [request.intent_index.to_string(), asked, request.session_id, request.agent_id, requester, request.rules.join(" "), state, call]
+fn row(request: &Approval, call: String) -> [String; 8] {
+    [
+        request.intent_index.to_string(),
+        describe::time(request.asked_unix_ns),
+        request.session_id.clone(),
+        request.agent_id.clone(),
+        request.requester.as_ref().map_or_else(String::new, |requester| requester.subject.clone()),
+        request.rules.join(" "),
+        request.state().to_string(),
+        call,
+    ]
 }
 
 async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &Connection) -> Result<CommandOutput> {
-    let asked = request_at(arguments.intent, &arguments.tenant, false, connection).await?;
-    let asked =
-        asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
+    let request = views::approval::find(arguments.intent, &arguments.tenant, Listing::Active, connection).await?.value;
+    let mut request =
+        request.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
     // Show the call before signing, so that the approver knows what they approve.
-    let call = PendingCall::read(&asked, connection).await?;
+    request.read_arguments(connection).await?;
+    let call = &request.call;
     anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);
     let expires = SystemTime::now() + Duration::from_secs(arguments.holds_for * 60);
     let approval = v1::ResolveApproval {
-        tenant_id: asked.tenant_id,
-        session_id: asked.session_id,
-        intent_index: asked.intent_index,
-        action_digest: asked.action_digest,
+        tenant_id: request.tenant_id.clone(),
+        session_id: request.session_id.clone(),
+        intent_index: request.intent_index,
+        action_digest: request.action_digest.clone(),
         verdict: verdict.into(),
         expires_unix_ns: u64::try_from(expires.duration_since(UNIX_EPOCH)?.as_nanos())?,
         reason: arguments.reason,
@@ -282,23 +190,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_question_that_somebody_waits_for_is_live() {
-        let asked = |observed_unix_ns, over_by_index| v1::Approval {
-            asked_unix_ns: 2 * APPROVAL_WAITS_NS,
-            observed_unix_ns,
-            over_by_index,
-            ..Default::default()
-        };
-        let (now, earlier_release) = (2 * APPROVAL_WAITS_NS, 0);
-        let of = |it: &v1::Approval| StaleReason::of(it, now);
-        assert_eq!([of(&asked(now, 0)), of(&asked(earlier_release, 0))], [None, None]);
-        let moot = [of(&asked(1, 0)).unwrap(), of(&asked(now, 7)).unwrap(), of(&asked(1, 7)).unwrap()];
-        assert_eq!(moot, [StaleReason::Imported, StaleReason::Finished(7), StaleReason::Imported]);
-        let answered = v1::Approval { verdict: v1::Verdict::Allow.into(), ..asked(1, 0) };
-        assert_eq!(of(&answered), None);
-        assert_eq!(StaleReason::of(&asked(now, 0), now + APPROVAL_WAITS_NS + 1), Some(StaleReason::Expired));
+    fn stale_requests_are_counted_by_reason() {
         assert_eq!(
-            left_out(&moot),
+            left_out(&[StaleReason::Imported, StaleReason::Finished(7), StaleReason::Imported]),
             "not listed: 2 happened more than a day before they were recorded; 1 finished without an answer (use --all)"
         );
         assert_eq!(left_out(&[]), "");

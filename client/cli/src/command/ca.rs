@@ -3,18 +3,18 @@
 use anyhow::Result;
 use proofline_joining::CaCommand;
 use proofline_verifier::escape;
-use serde_json::json;
+use proofline_views::{Connection, report::admin::CaReport};
 
-use crate::{connection::Connection, output::CommandOutput};
+use crate::output::CommandOutput;
 
 pub(super) async fn run(command: CaCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     let mut steps = Vec::new();
     let result = command.run(|| Ok(connect()?.client.clone()), |step| steps.push(step)).await;
     let text = steps.iter().map(|step| format!("{}\n", escape(&step.to_string()))).collect();
-    let output = CommandOutput::new("proofline.ca/v1", json!({ "steps": steps }), text);
+    let (has_steps, output) = (!steps.is_empty(), CommandOutput::new(text, CaReport { steps }));
     match result {
         Ok(()) => Ok(output),
-        Err(error) if steps.is_empty() => Err(error),
+        Err(error) if !has_steps => Err(error),
         Err(error) => Ok(output.with_error(error)),
     }
 }

@@ -12,8 +12,9 @@ pub(super) mod upgrade;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proofline_views::Connection;
 
-use crate::{arguments::GlobalOptions, connection::Connection, output::CommandOutput};
+use crate::{arguments::GlobalOptions, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{Args, CommandFactory as _};
 use clap_complete::{Shell, generate};
-use serde_json::json;
+use proofline_views::report::CompletionScript;
 
 use super::Arguments;
 use crate::output::CommandOutput;
@@ -19,7 +19,7 @@ pub(super) fn run(shell: Shell) -> Result<CommandOutput> {
     let mut script = Vec::new();
     generate(shell, &mut Arguments::command(), "proofline", &mut script);
     let script = String::from_utf8(script)?;
-    Ok(CommandOutput::new("proofline.completions/v1", json!({ "script": script }), script))
+    Ok(CommandOutput::new(script.clone(), CompletionScript { script }))
 }
 
 #[cfg(test)]

@@ -1,40 +1,29 @@
-//! `proofline console`: serves the ledger as web pages on loopback, using the user's own profile.
-//!
-//! A request passes the [`gate`], then [`server`] opens a [`view`] of one of the [`screens`]. The view queries the ledger once and then
-//! follows the tenant's entry stream. Browsers get rendered HTML, first as a page and then as updates.
+//! `proofline console`: starts [`proofline_console`], and lends it the commands that export and submit.
 
-mod export;
-mod forecast;
-mod frame;
-mod gate;
-mod html;
-mod launch;
-mod peer;
-mod query;
-mod said;
-mod screens;
-mod server;
-mod shell;
-mod sign;
-mod stopping;
-mod trail;
-mod view;
-mod visit;
-
-use std::{net::Ipv4Addr, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-};
+use futures::future::BoxFuture;
+use proofline_console::{CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations, SignerKey};
+use proofline_proto::v1;
+use proofline_verifier::Integrity;
+use proofline_views::Connection;
 
-use self::{gate::AuthGate, launch::LaunchFile, visit::ConsoleState};
+use super::{
+    evidence::{
+        export::{self, ExportOptions},
+        prove,
+    },
+    signing,
+};
 use crate::{
     arguments::{SignerFile, signer},
-    connection::Connection,
-    identity::ProfileIdentity,
+    exit::{self, Exit},
+    identity::{self, ProfileIdentity},
     otlp::content::known_pseudonyms,
     output::CommandOutput,
 };
@@ -70,33 +59,68 @@ pub(crate) struct ConsoleArguments {
 }
 
 pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
-    let (directory, port, connection) = (arguments.open_dir.clone().unwrap_or_else(launch::directory), arguments.port, connect());
+    let default_directory =
+        || env::var_os("XDG_RUNTIME_DIR").map_or_else(identity::directory, |runtime| Path::new(&runtime).join("proofline"));
+    let directory = arguments.open_dir.clone().unwrap_or_else(default_directory);
+    let (launch, connection) = (LaunchOptions { directory, port: arguments.port, starts_browser: !arguments.no_browser }, connect());
     // The desktop menu entry may have no profile, while the running service has one.
-    if let Some(file) = LaunchFile::running(&directory, port, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
-        launch::show(&file, port, !arguments.no_browser);
-        return Ok(CommandOutput::printed());
-    }
-    let console = console(&arguments, connection?)?;
-    let taken = || format!("cannot listen on 127.0.0.1:{port}. Do not type your passphrase into a page there; --port takes another port");
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.with_context(taken)?;
-    let port = listener.local_addr()?.port();
-    let launch = LaunchFile::begin(&directory, port, &console.connection.profile.path)?;
-    let (file, gate) = (launch.file.clone(), AuthGate::new(launch)?);
-    let (mut interrupted, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    launch::show(&file, port, !arguments.no_browser);
-    tokio::select! {
-        served = server::serve(listener, gate, console) => served?,
-        _ = interrupted.recv() => {}
-        _ = terminated.recv() => {}
+    if !proofline_console::open_running(&launch, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
+        proofline_console::serve(launch, options(arguments, connection?)?).await?;
     }
     Ok(CommandOutput::printed())
 }
 
-fn console(arguments: &ConsoleArguments, connection: Connection) -> Result<ConsoleState> {
-    let own = ProfileIdentity::of(&connection.profile.path).operator.map(|own| SignerFile { operator_id: own.id, file: own.key });
+fn options(arguments: ConsoleArguments, connection: Connection) -> Result<ConsoleOptions> {
+    let given = arguments.signer.map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
+    let own = ProfileIdentity::of(&connection.profile.path).operator.map(|own| SignerKey { operator_id: own.id, file: own.key });
     let mut pseudonyms = Vec::from_iter(known_pseudonyms(&connection.beside_profile("journals/pseudonym.key"))?);
     for file in &arguments.pseudonym_key {
         pseudonyms.push(known_pseudonyms(file)?.with_context(|| format!("{} does not exist", file.display()))?);
     }
-    Ok(ConsoleState::new(connection, arguments.tenant.clone(), arguments.signer.clone().or(own), pseudonyms))
+    let operations = Box::new(CommandOperations(connection.clone()));
+    Ok(ConsoleOptions {
+        connection,
+        tenant: arguments.tenant,
+        signer: given.or(own),
+        pseudonyms,
+        default_profile: identity::profile(),
+        operations,
+    })
+}
+
+struct CommandOperations(Connection);
+
+impl Operations for CommandOperations {
+    fn export_evidence(&self, query: v1::LineageQuestion, purpose: String, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>> {
+        Box::pin(async move {
+            let options = ExportOptions { purpose, out, empty_is_fine: true, ..ExportOptions::default() };
+            let (output, integrity) = export::export(query, None, options, &self.0).await?;
+            let is_incomplete = output.exit == Exit::Undecided && output.failure.is_none() && integrity == Integrity::Verified;
+            Ok(if is_incomplete { ExportStatus::Incomplete } else { export_status(output.exit) })
+        })
+    }
+
+    fn export_proof(&self, index: u64, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>> {
+        Box::pin(async move { Ok(export_status(prove::entry(index, &out, &self.0).await?.exit)) })
+    }
+
+    fn submit(&self, command: v1::SignedCommand) -> BoxFuture<'_, Result<CommandOutcome>> {
+        Box::pin(async move {
+            let submission = signing::send(command, &self.0).await?;
+            let index = submission.committed().context("the command was not submitted")?.index.0;
+            Ok(CommandOutcome { index, is_verified: submission.exit == Exit::Done, message: submission.text })
+        })
+    }
+
+    fn hint<'a>(&self, error: &'a anyhow::Error) -> Option<&'a str> {
+        exit::hint(error)
+    }
+}
+
+fn export_status(exit: Exit) -> ExportStatus {
+    match exit {
+        Exit::Done => ExportStatus::Verified,
+        Exit::ProvenWrong => ExportStatus::ProvenWrong,
+        _ => ExportStatus::NotVerified,
+    }
 }

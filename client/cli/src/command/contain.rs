@@ -6,23 +6,25 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proofline_client::{CallError, Client, CommandError, Link, Reason, SessionName};
+use proofline_client::{CommandError, Link, Reason, SessionName};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use serde_json::json;
+use proofline_views::{
+    self as views, Connection, Listing, Proto,
+    containment::{Containment, ContainmentChange},
+    describe,
+    incident::Incident,
+    report::admin::{CommandResult, NewContainment},
+};
 use tonic::Code;
 
-use super::{agent, incident::incidents, signing::submit};
+use super::signing::sign_and_submit;
 use crate::{
     arguments::{OutputFormat, SigningArguments},
-    connection::Connection,
-    describe,
     exit::Exit,
-    form,
-    output::{CommandOutput, JsonLayout, print_json, print_text, table},
+    output::{CommandOutput, print_json, print_text, table},
 };
 
-const PAGE_SIZE: u32 = 100;
 /// Delay before a broken stream is reopened.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
@@ -172,34 +174,28 @@ impl StopCommand {
 async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
     let (contain, signing) = command.into_parts();
     let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
-    let answer = match submit(Action::Contain(contain.clone()), &signing, connection).await {
+    let answer = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection).await {
         // Apply version 1 always contains a session with its identities.
         Err(error) if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) => {
-            submit(Action::Contain(v1::Contain { with_identities: false, ..contain }), &signing, connection).await?
+            sign_and_submit(Action::Contain(v1::Contain { with_identities: false, ..contain }), &signing, connection).await?
         }
         answer => answer?,
     };
-    if answer.exit != Exit::Done {
-        return Ok(answer);
-    }
+    let Some(&CommandResult { index, proven, checkpoint_size, .. }) = answer.committed().filter(|_| answer.exit == Exit::Done) else {
+        return Ok(answer.into());
+    };
     // The containment is in force: optional lookups must not delay reporting it.
     let connection = &connection.with_short_timeout();
     // Show the number, which a release needs, and the targets.
-    let committed = answer.json.get("index").and_then(|index| index.as_str()?.parse::<u64>().ok());
-    let began = match committed {
-        Some(index) => {
-            let listed = containments(&tenant, false, connection).await;
-            listed.unwrap_or_default().into_iter().find(|it| it.cause_index == index)
-        }
-        None => None,
+    let listed = views::containment::list(&tenant, Listing::Active, connection).await.ok();
+    let Some(began) = listed.and_then(|list| list.value.containments.into_iter().find(|it| it.cause_index == index.0)) else {
+        return Ok(answer.into());
     };
-    let Some(began) = began else { return Ok(answer) };
-    let json = form::to_json("ContainmentSummary", &began)?;
     let mut text = format!("{}containment {} in force since entry {}, covers\n", answer.text, began.containment_id, began.cause_index);
     for target in &began.targets {
         text.push_str(&target_line(target));
     }
-    if let Some(first) = began.targets.first() {
+    if let Some(first) = began.subject() {
         if first.kind() == v1::TargetKind::Session {
             text.push_str("and every session below it\n");
             text.push_str(&in_use(&began.in_use));
@@ -209,8 +205,7 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         text.extend(target);
         text.extend(incident);
     }
-    let (proven, size) = (answer.json.get("proven"), answer.json.get("checkpoint_size"));
-    Ok(CommandOutput::new("proofline.containment/v1", json!({ "containment": json, "proven": proven, "checkpoint_size": size }), text))
+    Ok(CommandOutput::new(text, NewContainment { containment: began, proven, checkpoint_size }))
 }
 
 /// Warns if the log does not know the target; `None` if that cannot be checked.
@@ -224,7 +219,7 @@ async fn unknown_target_warning(target: &v1::Target, connection: &Connection) ->
             is_unknown.then_some("no session with this id is in the log yet. Check that it is spelled right\n")
         }
         v1::TargetKind::Agent | v1::TargetKind::AgentInstance => {
-            let agents = agent::agents(tenant_id, v1::AgentState::Unspecified, connection).await.ok()?;
+            let agents = views::agent::list(tenant_id, None, connection).await.ok()?.value.agents;
             // An agent id may itself contain a slash; the instance id follows another.
             let is_it = |name: &str| id.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
             (!agents.iter().any(|it| is_it(&it.agent_id)))
@@ -243,8 +238,8 @@ async fn unknown_incident_warning(id: &str, tenant: &str, connection: &Connectio
     if id.is_empty() || tenant == "*" {
         return None;
     }
-    let known = incidents(tenant, true, connection).await.ok()?;
-    let is_unknown = !known.iter().any(|it| it.incident_id == id && !it.steps.is_empty());
+    let known = views::incident::list(tenant, Listing::All, connection).await.ok()?;
+    let is_unknown = known.get(id).and_then(Incident::opened).is_none();
     let id = escape(id);
     is_unknown.then(|| {
         format!("incident {id} does not exist yet; it is linked to this containment when opened. Check that it is spelled right\n")
@@ -269,20 +264,17 @@ pub(super) async fn run(command: ContainCommand, connection: &Connection, format
 async fn release(release: v1::Release, tenant: &str, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
     let id = release.containment_id;
     check_owner(id, tenant, &connection.with_short_timeout()).await?;
-    let answer = submit(Action::Release(release), signing, connection).await?;
-    if answer.exit != Exit::Done || signing.sign_to.is_some() {
-        return Ok(answer);
+    let mut submission = sign_and_submit(Action::Release(release), signing, connection).await?;
+    if submission.exit == Exit::Done
+        && submission.committed().is_some()
+        && let Ok(Some(released)) = views::containment::find(id, tenant, &connection.with_short_timeout().client).await
+    {
+        let (action, reason) = (describe::containment_action(released.action()), escape(&released.reason));
+        submission.text.push_str(&format!("containment {id} released ({action}, {reason}); it no longer covers\n"));
+        submission.text.extend(released.targets.iter().map(target_line));
+        submission.details().containment = Some(released.value);
     }
-    let connection = connection.with_short_timeout();
-    let Ok(Some(lifted)) = containment(id, tenant, &connection.client).await else { return Ok(answer) };
-    let (action, reason) = (describe::containment_action(lifted.action()), escape(&lifted.reason));
-    let mut text = format!("{}containment {id} released ({action}, {reason}); it no longer covers\n", answer.text);
-    lifted.targets.iter().for_each(|target| text.push_str(&target_line(target)));
-    let mut json = answer.json;
-    if let Some(object) = json.as_object_mut() {
-        object.insert("containment".to_owned(), form::to_json("ContainmentSummary", &lifted)?);
-    }
-    Ok(CommandOutput::new(answer.schema, json, text))
+    Ok(submission.into())
 }
 
 /// Lists the identities that the session used and that remain usable elsewhere.
@@ -320,7 +312,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
     if tenant == "*" {
         return Ok(());
     }
-    match find_on_any_node(id, tenant, connection).await {
+    match views::containment::find_on_any_node(id, tenant, connection).await {
         Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
         Ok(Some(_)) => bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'"),
         Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
@@ -332,69 +324,22 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
     }
 }
 
-/// Looks a containment up on each node in turn: the first may lag.
-async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) -> Result<Option<v1::ContainmentSummary>, CallError> {
-    let first = containment(id, tenant, &connection.client).await?;
-    if first.is_some() {
-        return Ok(first);
-    }
-    for node in (0..connection.client.links().len()).filter_map(|place| connection.client.pinned(place)) {
-        if let Ok(Some(found)) = containment(id, tenant, &node).await {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
-}
-
-/// Looks a containment up in the list of a tenant.
-async fn containment(id: u64, tenant: &str, client: &Client) -> Result<Option<v1::ContainmentSummary>, CallError> {
-    let call = |link: Link| {
-        let after_id = id.saturating_sub(1);
-        let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: true, after_id, page_size: 1 };
-        async move { link.control_api().list_containments(request).await }
-    };
-    let page = client.call(call).await?;
-    Ok(page.containments.into_iter().find(|it| it.containment_id == id))
-}
-
 pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
-    let found = containments(tenant, released, connection).await?;
-    let json = found.iter().map(|it| form::to_json("ContainmentSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let list = views::containment::list(tenant, Listing::all_if(released), connection).await?.value;
     let headings = ["ID", "ACTION", "TARGET", "TARGETS", "CAUSE", "REASON", "STATE"];
-    Ok(CommandOutput::new("proofline.containments/v1", json!({ "containments": json }), table(headings, found.iter().map(row))))
+    Ok(CommandOutput::new(table(headings, list.containments.iter().map(row)), list))
 }
 
-pub(super) async fn containments(tenant: &str, released: bool, connection: &Connection) -> Result<Vec<v1::ContainmentSummary>> {
-    let mut found = Vec::new();
-    let mut after_id = 0;
-    loop {
-        let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.control_api().list_containments(request).await }
-        };
-        let page = connection.client.call(call).await?;
-        found.extend(page.containments);
-        if page.next_after == 0 {
-            return Ok(found);
-        }
-        after_id = page.next_after;
-    }
-}
-
-fn row(summary: &v1::ContainmentSummary) -> [String; 7] {
-    let state = match summary.released_by_index {
-        0 => "in force".to_owned(),
-        index => format!("released by entry {index}"),
-    };
+fn row(containment: &Containment) -> [String; 7] {
+    let targets = containment.targets.len();
     [
-        summary.containment_id.to_string(),
-        describe::containment_action(summary.action()),
-        summary.targets.first().map_or_else(String::new, describe::target),
-        if summary.incomplete { format!("{}, not all", summary.targets.len()) } else { summary.targets.len().to_string() },
-        summary.cause_index.to_string(),
-        summary.reason.clone(),
-        state,
+        containment.containment_id.to_string(),
+        describe::containment_action(containment.action()),
+        containment.subject().map_or_else(String::new, describe::target),
+        if containment.incomplete { format!("{targets}, not all") } else { targets.to_string() },
+        containment.cause_index.to_string(),
+        containment.reason.clone(),
+        containment.state_label(),
     ]
 }
 
@@ -422,9 +367,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
             let Some(change) = &answer.containment else { continue };
             match format {
                 OutputFormat::Table => print_text(&format!("entry {}  {}", answer.index, describe::containment(change)))?,
-                OutputFormat::Json => {
-                    print_json("proofline.containment-change/v1", &form::to_json("WatchContainmentResponse", &answer)?, JsonLayout::Line)?;
-                }
+                OutputFormat::Json => print_json(&ContainmentChange { response: Proto(answer) })?,
             }
         }
     }

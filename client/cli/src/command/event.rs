@@ -8,8 +8,9 @@ mod summary;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proofline_views::Connection;
 
-use crate::{connection::Connection, output::CommandOutput};
+use crate::output::CommandOutput;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EventCommand {

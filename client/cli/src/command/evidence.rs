@@ -11,9 +11,10 @@ pub(super) mod verify;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proofline_views::Connection;
 
 use self::archive::ArchiveCommand;
-use crate::{arguments::GlobalOptions, connection::Connection, output::CommandOutput};
+use crate::{arguments::GlobalOptions, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EvidenceCommand {

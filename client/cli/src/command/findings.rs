@@ -2,39 +2,13 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use proofline_client::Link;
-use proofline_ledger::RuleSet;
 use proofline_proto::v1;
-use proofline_verifier::rule_description;
+use proofline_views::{
+    Connection,
+    rules::{BUILT_IN, RuleDescriptions},
+};
 
-use crate::{connection::Connection, output::table};
-
-/// Id prefix of the ledger's built-in findings.
-pub(super) const BUILT_IN: &str = "built-in/";
-
-/// Descriptions of the rules in force, by id.
-#[derive(Default)]
-pub(super) struct RuleDescriptions(BTreeMap<String, String>);
-
-impl RuleDescriptions {
-    /// Fetches the rules in force. If that is denied or times out, only the shipped rules have descriptions.
-    pub(super) async fn in_force(connection: &Connection) -> Self {
-        let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await };
-        let text = connection.with_short_timeout().client.call(call).await.map(|it| it.rules).unwrap_or_default();
-        RuleSet::parse(&text).map(|set| Self::of_set(&set)).unwrap_or_default()
-    }
-
-    fn of_set(set: &RuleSet) -> Self {
-        Self(set.rules().map(|rule| (rule.id.clone(), rule.description.clone())).collect())
-    }
-
-    /// Returns the description of a finding; empty if it has none.
-    pub(super) fn of(&self, rule_id: &str) -> &str {
-        // A rule without a description may reuse the id of a shipped rule with another meaning.
-        let own = self.0.get(rule_id).map(String::as_str);
-        own.or_else(|| rule_description(rule_id)).unwrap_or_default()
-    }
-}
+use crate::output::table;
 
 /// Severity and count of each finding.
 #[derive(Default)]
@@ -70,6 +44,8 @@ impl FindingCounts {
 
 #[cfg(test)]
 mod tests {
+    use proofline_ledger::RuleSet;
+
     use super::*;
 
     fn finding(rule_id: &str, severity: v1::Severity) -> v1::Finding {

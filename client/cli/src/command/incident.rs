@@ -1,20 +1,19 @@
 //! `proofline incident`
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
-
-use super::{contain, lineage, signing::submit};
-use crate::{
-    arguments::{DirectionName, KeyArguments, SeverityName, SigningArguments, WindowBound},
-    connection::Connection,
-    describe, form,
-    output::{CommandOutput, table},
+use proofline_views::{
+    self as views, Connection, Listing, describe,
+    incident::Incident,
+    lineage::{Window, WindowBound},
 };
 
-const PAGE_SIZE: u32 = 500;
+use super::{query_result, signing::submit};
+use crate::{
+    arguments::{SeverityName, SigningArguments},
+    output::{CommandOutput, not_proven, table},
+};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IncidentCommand {
@@ -158,85 +157,36 @@ pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Re
             };
             submit(Action::AdvanceIncident(step), &signing, connection).await
         }
-        IncidentCommand::Scope { id, tenant, to, purpose } => scope(&id, tenant, to, purpose, connection).await,
+        IncidentCommand::Scope { id, tenant, to, purpose } => scope(&id, &tenant, &Window { from: None, to, purpose }, connection).await,
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
     }
 }
 
 /// Counts the targets of the incident's containments and everything below them, like the blast radius of one session.
-async fn scope(id: &str, tenant: String, to: Option<WindowBound>, purpose: String, connection: &Connection) -> Result<CommandOutput> {
-    let incident = incidents(&tenant, true, connection).await?.into_iter().find(|it| it.incident_id == id);
-    let taken_in = incident.map(|it| it.containments).unwrap_or_default();
-    let known = contain::containments(&tenant, true, connection).await?;
-    let keys = keys_of(tenant, known.into_iter().filter(|it| it.incident_id == id || taken_in.contains(&it.containment_id)));
-    if [&keys.session, &keys.agent, &keys.credential, &keys.server].iter().all(|it| it.is_empty()) {
-        bail!("incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline contain list`)");
-    }
-    // A server has no downward edges: the sessions that used it are found upwards.
-    let direction = if keys.server.is_empty() { DirectionName::Down } else { DirectionName::Both };
-    let reached = lineage::reached_from(&keys, direction, to, purpose, "proofline.incident-scope/v1", connection).await?;
-    Ok(reached.with_unproven(
-        "which containments the incident has, which comes from the node. What is below them is proven as far as the summary says",
-    ))
-}
-
-/// Returns the primary targets of containments. Their other targets were only seen with them, and lead to unrelated entries.
-fn keys_of(tenant: String, containments: impl Iterator<Item = v1::ContainmentSummary>) -> KeyArguments {
-    let mut keys = KeyArguments { tenant: Some(tenant), ..KeyArguments::default() };
-    for target in containments.filter_map(|it| it.targets.into_iter().next()) {
-        match target.kind() {
-            v1::TargetKind::Session => keys.session.push(target.id),
-            v1::TargetKind::Agent => keys.agent.push(target.id),
-            v1::TargetKind::AgentInstance => keys.agent.extend(target.id.split('/').next().map(str::to_owned)),
-            v1::TargetKind::Credential => keys.credential.push(target.id),
-            v1::TargetKind::Server => keys.server.push(target.id),
-            v1::TargetKind::Tenant | v1::TargetKind::Unspecified => (),
-        }
-    }
-    for of in [&mut keys.session, &mut keys.agent, &mut keys.credential, &mut keys.server] {
-        of.sort_unstable();
-        of.dedup();
-    }
-    keys
+async fn scope(id: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<CommandOutput> {
+    let scope = views::incident::scope(id, tenant, window, connection).await?.value;
+    let (text, exit) = (
+        query_result::blast_radius(&scope.radius) + &not_proven(&scope.not_proven),
+        query_result::exit_of(scope.radius.summary.completeness()),
+    );
+    Ok(CommandOutput::new(text, scope).with_exit(exit))
 }
 
 async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<CommandOutput> {
-    let found = incidents(tenant, closed, connection).await?;
-    let json = found.iter().map(|it| form::to_json("IncidentSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let list = views::incident::list(tenant, Listing::all_if(closed), connection).await?.value;
     let headings = ["INCIDENT", "TITLE", "SEVERITY", "OPENED", "REACHED", "NEXT", "DUE", "CONTAINMENTS"];
-    Ok(CommandOutput::new("proofline.incidents/v1", json!({ "incidents": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new(table(headings, list.incidents.iter().map(row)), list))
 }
 
-pub(super) async fn incidents(tenant: &str, closed: bool, connection: &Connection) -> Result<Vec<v1::IncidentSummary>, CallError> {
-    let ask = |link: Link, after_incident_id| {
-        let request = v1::ListIncidentsRequest { tenant_id: tenant.to_owned(), closed, after_incident_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_incidents(request).await }
-    };
-    connection.all_pages(ask, |page| (page.incidents, page.next_after)).await
-}
-
-fn row(incident: v1::IncidentSummary) -> [String; 8] {
-    let opened = incident.steps.first().map_or_else(String::new, |step| describe::time(step.at_unix_ns));
-    let reached = incident.steps.last().map_or_else(String::new, |step| describe::incident_stage(step.stage()));
-    let next = if incident.next() == v1::IncidentStage::Unspecified { String::new() } else { describe::incident_stage(incident.next()) };
-    let due = if incident.next_due_unix_ns == 0 { String::new() } else { describe::time(incident.next_due_unix_ns) };
-    let severity = incident.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
-    let containments: Vec<_> = incident.containments.iter().map(ToString::to_string).collect();
-    [incident.incident_id, incident.title, severity, opened, reached, next, due, containments.join(" ")]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_contained_session_is_asked_about_without_those_who_share_its_identities() {
-        let target = |kind: v1::TargetKind, id: &str| v1::Target { kind: kind.into(), tenant_id: "acme".to_owned(), id: id.to_owned() };
-        let over = |targets: &[v1::Target]| v1::ContainmentSummary { targets: targets.to_vec(), ..Default::default() };
-        let (session, instance) = (target(v1::TargetKind::Session, "run-42"), target(v1::TargetKind::AgentInstance, "billing/pod-7"));
-        let with_identities = over(&[session.clone(), instance.clone(), target(v1::TargetKind::Credential, "token")]);
-        let keys = keys_of("acme".to_owned(), [with_identities, over(&[session])].into_iter());
-        assert_eq!((keys.session, keys.agent, keys.credential), (vec!["run-42".to_owned()], Vec::new(), Vec::new()));
-        assert_eq!(keys_of("acme".to_owned(), [over(&[instance])].into_iter()).agent, ["billing"]);
-    }
+fn row(incident: &Incident) -> [String; 8] {
+    [
+        incident.incident_id.clone(),
+        incident.title.clone(),
+        incident.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+        incident.opened().map_or_else(String::new, |step| describe::time(step.at_unix_ns)),
+        incident.stage().map_or_else(String::new, describe::incident_stage),
+        incident.next_stage().map_or_else(String::new, describe::incident_stage),
+        incident.deadline().map_or_else(String::new, describe::time),
+        incident.containments.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+    ]
 }

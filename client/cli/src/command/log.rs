@@ -6,9 +6,10 @@ pub(super) mod tail;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proofline_views::Connection;
 
 use super::lineage;
-use crate::{arguments::OutputFormat, connection::Connection, output::CommandOutput};
+use crate::{arguments::OutputFormat, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {

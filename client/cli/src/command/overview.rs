@@ -12,7 +12,6 @@ const QUESTIONS: [(&str, &str); 5] = [
     ("What did this session do?", "proofline session show ID"),
     ("Is it stopped?", "proofline contain list"),
 ];
-
 /// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Commands to look things up", &["console", "session", "log", "lineage", "review"]),
@@ -21,7 +20,6 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Commands to prove and verify", &["evidence"]),
     ("Commands to administer", &["access", "ca", "cluster", "completions"]),
 ];
-
 const WIDTH: usize = 100;
 /// Start of the second column: after the longest command name, and the longest question.
 const ABOUT_AT: usize = 15;

@@ -16,15 +16,15 @@ use clap::{Args, Subcommand};
 use proofline_client::{PayloadRead, SessionName, commit_to};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{EntryIndex, LogEntry, escape};
-use serde_json::json;
+use proofline_views::{
+    self as views, Connection, Proto, describe,
+    report::ingest::{PayloadCommitment, PayloadDownload, PayloadUpload, PayloadUploads},
+};
 
 use super::signing::submit;
 use crate::{
     arguments::SigningArguments,
-    connection::Connection,
-    describe,
     exit::{Exit, UsageError},
-    form,
     output::{CommandOutput, table},
     payload_record::PayloadRecord,
 };
@@ -166,9 +166,9 @@ fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
     }
     let kept = PayloadRecord { digest: commitment.digest.clone(), salt: salt.to_vec(), content };
     kept.append(&arguments.keep, &arguments.name)?;
-    let json = form::to_json("Commitment", &commitment)?;
-    let text = format!("{}\n", serde_json::to_string(&json)?);
-    Ok(CommandOutput::new("proofline.commitment/v1", json!({ "commitment": json }), text))
+    let commitment = Proto(commitment);
+    let text = format!("{}\n", serde_json::to_string(&commitment)?);
+    Ok(CommandOutput::new(text, PayloadCommitment { commitment }))
 }
 
 async fn put(arguments: PutArguments, connection: &Connection) -> Result<CommandOutput> {
@@ -188,17 +188,15 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
         let request = v1::PutPayloadRequest { collector_id: arguments.collector.clone(), index, digest: digest.clone(), salt, content };
         let answer = connection.client.put_payload(request).await?;
         let on = format!("{} of {} voters", answer.voters_holding, answer.voters);
-        given.push(json!({
-            "index": index.to_string(), "digest": hex::encode(&digest),
-            "voters_holding": answer.voters_holding, "voters": answer.voters,
-        }));
+        given.push(PayloadUpload {
+            index: index.into(),
+            digest: hex::encode(&digest),
+            voters_holding: answer.voters_holding,
+            voters: answer.voters,
+        });
         rows.push([index.to_string(), hex::encode(&digest), bytes.to_string(), on]);
     }
-    Ok(CommandOutput::new(
-        "proofline.payloads-put/v1",
-        json!({ "payloads": given }),
-        table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows),
-    ))
+    Ok(CommandOutput::new(table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows), PayloadUploads { payloads: given }))
 }
 
 /// Finds which entry of a session commits to which digest.
@@ -234,20 +232,16 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
         PayloadRead::Given { content, .. } => {
             write_new(&arguments.out, &content)?;
             let text = format!("{}: {} bytes, as entry {index} commits to\n", arguments.out.display(), content.len());
-            Ok(CommandOutput::new(
-                "proofline.payload-read/v1",
-                json!({ "index": index.to_string(), "bytes": content.len().to_string() }),
-                text,
-            ))
+            Ok(CommandOutput::new(text, PayloadDownload::Written { index: index.into(), bytes: content.len().into() }))
         }
         PayloadRead::Erased { by } => {
-            let json = json!({ "index": index.to_string(), "erased_by": by.to_string() });
-            Ok(CommandOutput::new("proofline.payload-read/v1", json, format!("payload erased at index {by}\n")).with_exit(Exit::Failed))
+            let erased = PayloadDownload::Erased { index: index.into(), erased_by: by.into() };
+            Ok(CommandOutput::new(format!("payload erased at index {by}\n"), erased).with_exit(Exit::Failed))
         }
         PayloadRead::NotHeld(reason) => {
-            let json = json!({ "index": index.to_string(), "not_held": reason.as_str() });
             let text = format!("the ledger does not have the payload ({})\n", reason.as_str());
-            Ok(CommandOutput::new("proofline.payload-read/v1", json, text).with_exit(Exit::Failed))
+            Ok(CommandOutput::new(text, PayloadDownload::NotHeld { index: index.into(), not_held: reason.as_str() })
+                .with_exit(Exit::Failed))
         }
     }
 }
@@ -259,11 +253,11 @@ fn write_new(path: &Path, content: &[u8]) -> Result<()> {
 
 async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<CommandOutput> {
     let request = v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject };
-    let found = connection.client.erasure(request).await?;
+    let found = views::retention::erasure(request, connection).await?.value;
     if found.erased_by == 0 {
-        return Ok(CommandOutput::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, "never erased\n".to_owned()));
+        return Ok(CommandOutput::new("never erased\n".to_owned(), found));
     }
-    let is_done = |node: &v1::NodeErasure| node.error.is_empty() && node.destroyed_by >= found.erased_by;
+    let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
     let rows = found.nodes.iter().map(|node| {
         let state = match (node.error.as_str(), is_done(node)) {
             ("", true) => format!("destroyed at {}", describe::time(node.destroyed_unix_ns)),
@@ -284,5 +278,5 @@ async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result
         table(["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"], rows)
     );
     let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
-    Ok(CommandOutput::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, text).with_exit(exit))
+    Ok(CommandOutput::new(text, found).with_exit(exit))
 }

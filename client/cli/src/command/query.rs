@@ -3,9 +3,10 @@
 use anyhow::Result;
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{Control, ControlRules, EntryKey, shipped_rules};
+use proofline_views::lineage::Window;
 
 use crate::{
-    arguments::{KeyArguments, ScopeArguments, WindowBound},
+    arguments::{KeyArguments, ScopeArguments},
     exit::UsageError,
 };
 
@@ -35,7 +36,7 @@ pub(super) fn of_control(control: &Control, keys: &KeyArguments, reach: &ScopeAr
     Ok(v1::LineageQuestion { direction: 0, depth: CONTROL_DEPTH, kinds: Vec::new(), ..question(starts(&rules)?, reach) })
 }
 
-fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
+pub(crate) fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
     let named = [
         (Dimension::Session, &keys.session),
         (Dimension::Agent, &keys.agent),
@@ -63,22 +64,9 @@ fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
 }
 
 fn question(starts: Vec<v1::Key>, reach: &ScopeArguments) -> v1::LineageQuestion {
-    let ends = |end: Option<WindowBound>| match end {
-        None => (0, 0),
-        Some(WindowBound::Index(index)) => (index, 0),
-        Some(WindowBound::UnixNs(unix_ns)) => (0, unix_ns),
-    };
-    let ((from_index, from_unix_ns), (to_index, to_unix_ns)) = (ends(reach.from), ends(reach.to));
-    v1::LineageQuestion {
-        starts,
-        direction: reach.direction.direction().into(),
-        depth: reach.depth,
-        kinds: reach.kind.iter().map(|kind| kind.dimension().into()).collect(),
-        from_index,
-        to_index,
-        from_unix_ns,
-        to_unix_ns,
-    }
+    let window = Window { from: reach.from, to: reach.to, ..Window::default() };
+    let kinds = reach.kind.iter().map(|kind| kind.dimension().into()).collect();
+    v1::LineageQuestion { kinds, ..window.query(starts, reach.direction.direction(), reach.depth) }
 }
 
 /// Describes a query.
@@ -100,6 +88,8 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
 
 #[cfg(test)]
 mod tests {
+    use proofline_views::lineage::WindowBound;
+
     use super::*;
 
     #[test]

@@ -12,17 +12,18 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proofline_client::Link;
-use proofline_ledger::{ENGINE, Mode, Rule, RuleSet};
+use proofline_ledger::{ENGINE, RuleSet};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use serde_json::{Value, json};
+use proofline_views::{
+    self as views, Connection,
+    report::rules::{RuleCheck, RuleSchema},
+    rules::{RuleMode, RuleSummary, format_problems},
+};
 
-use super::signing::submit;
+use super::signing::sign_and_submit;
 use crate::{
     arguments::SigningArguments,
-    connection::Connection,
-    describe,
     exit::Exit,
     output::{CommandOutput, table},
 };
@@ -133,9 +134,7 @@ pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<
     match command {
         RulesCommand::Check { file, denies_everything } => check(&file, denies_everything),
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
-        RulesCommand::Schema => {
-            Ok(CommandOutput::new("proofline.rule-schema/v1", json!({ "schema_text": RuleSet::schema() }), RuleSet::schema().to_owned()))
-        }
+        RulesCommand::Schema => Ok(CommandOutput::new(RuleSet::schema().to_owned(), RuleSchema { schema_text: RuleSet::schema() })),
         RulesCommand::Simulate(it) => simulate::run(&it, &connect()?).await,
         RulesCommand::Activate(it) => activate(it, &connect()?).await,
         RulesCommand::Show { rule, activated, text } => show(rule.as_deref(), activated, text, &connect()?).await,
@@ -146,22 +145,16 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let set = match RuleSet::parse(&pack::read(file)?) {
         Ok(set) => set,
         Err(problems) => {
-            let json =
-                problems.iter().map(|it| json!({ "line": it.line, "column": it.column, "rule": it.rule, "fault": it.fault.to_string() }));
-            let json = json!({ "problems": json.collect::<Vec<_>>() });
-            return Ok(CommandOutput::new("proofline.rule-check/v1", json, format!("{}\n", pack::format_problems(file, &problems)))
-                .with_exit(Exit::ProvenWrong));
+            let text = format!("{}\n", format_problems(&file.to_string_lossy(), &problems));
+            return Ok(CommandOutput::new(text, RuleCheck::invalid(&problems)).with_exit(Exit::ProvenWrong));
         }
     };
     let digest = hex::encode(set.digest().0);
     let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
-    let mut text = table(headings, set.rules().map(row));
+    let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
-    let rules: Vec<Value> = set.rules().map(json_of).collect();
-    let denies = set.denies_everything();
-    let json = json!({ "digest": digest, "engine": ENGINE, "rules": rules, "problems": [], "denies_everything": denies });
-    let answer = CommandOutput::new("proofline.rule-check/v1", json, text);
-    if denies && !denies_everything {
+    let answer = CommandOutput::new(text, RuleCheck::valid(&set));
+    if set.denies_everything() && !denies_everything {
         return Ok(answer.with_error(anyhow::anyhow!(
             "the set denies every event, even the most harmless one. If that is intended, give --denies-everything"
         )));
@@ -169,18 +162,9 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     Ok(answer)
 }
 
-fn row(rule: &Rule) -> [String; 5] {
-    let mode = if rule.mode == Mode::Observe { " (observe only)" } else { "" };
-    let severity = rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
-    [rule.id.clone(), format!("{}{mode}", rule.consequence.name()), rule.on_error.name().to_owned(), severity, escape(&rule.asi)]
-}
-
-fn json_of(rule: &Rule) -> Value {
-    json!({
-        "id": rule.id, "containment": rule.consequence.name(), "on_error": rule.on_error.name(),
-        "severity": rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
-        "mode": if rule.mode == Mode::Observe { "observe" } else { "enforce" }, "asi": rule.asi, "description": rule.description,
-    })
+fn row(rule: &RuleSummary) -> [String; 5] {
+    let mode = if rule.mode == RuleMode::Observe { " (observe only)" } else { "" };
+    [rule.id.clone(), format!("{}{mode}", rule.containment), rule.on_error.to_owned(), rule.severity.clone(), escape(&rule.asi)]
 }
 
 async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<CommandOutput> {
@@ -193,8 +177,8 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
         None => {
             let found = simulate::simulate(&set, 0, None, connection).await?;
             // The signer sees the result first.
-            anstream::eprint!("{}", found.text(arguments.out.as_deref())?);
-            (found.digest, Some(found.json()))
+            anstream::eprint!("{}", simulate::text(&found, arguments.out.as_deref())?);
+            (found.digest, Some(found))
         }
     };
     let activation = v1::ActivateRules {
@@ -204,50 +188,27 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
         denies_everything: arguments.denies_everything,
         reason: arguments.reason,
     };
-    let mut answer = submit(Action::ActivateRules(activation), &arguments.signing, connection).await?;
-    if let (Some(found), Some(object)) = (found, answer.json.as_object_mut()) {
-        object.insert("simulation".to_owned(), found);
-    }
-    Ok(answer)
+    let mut submission = sign_and_submit(Action::ActivateRules(activation), &arguments.signing, connection).await?;
+    submission.details().simulation = found;
+    Ok(submission.into())
 }
 
 async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connection: &Connection) -> Result<CommandOutput> {
-    let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await };
-    let found = connection.client.call(call).await?;
-    let summary = |it: &v1::RuleSetSummary| {
-        json!({
-            "activated_index": it.activated_index.to_string(), "activated": describe::time(it.activated_unix_ns),
-            "digest": hex::encode(&it.digest), "simulation_digest": hex::encode(&it.simulation_digest),
-        })
-    };
-    let json = json!({
-        "rule_set": found.rule_set.as_ref().map(summary), "rules": found.rules, "engine": found.engine,
-        "activations": found.activations.iter().map(summary).collect::<Vec<_>>(),
-    });
-    let rules: String = found.rules.lines().map(|line| format!("{}\n", escape(line))).collect();
+    let found = views::rules::activated(Some(activated_index).filter(|index| *index != 0), connection).await?.value;
     if only_text {
-        return Ok(CommandOutput::new("proofline.rules/v1", json, rules));
+        return Ok(CommandOutput::new(found.rules.lines().map(|line| format!("{}\n", escape(line))).collect(), found));
     }
-    let Some(set) = &found.rule_set else {
-        return match rule {
-            Some(id) => show::show(id, None),
-            None => Ok(CommandOutput::new("proofline.rules/v1", json, "no rules are in force\n".to_owned())),
-        };
-    };
-    // Verify the rules against their digest, which every decision records.
-    let parsed = RuleSet::parse(&found.rules).ok().filter(|parsed| parsed.digest().0.as_slice() == set.digest);
-    let Some(parsed) = parsed else { bail!("the node sent rules with a wrong digest: ask another one with --node") };
+    let set = found.parse()?;
     if let Some(id) = rule {
-        return show::show(id, Some(&parsed));
+        return show::show(id, set.as_ref());
     }
-    let mut text = table(["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"], parsed.rules().map(row));
-    let _ = writeln!(
-        text,
-        "in force since entry {}, {}\ndigest {}\nsimulation {}",
-        set.activated_index,
-        describe::time(set.activated_unix_ns),
-        hex::encode(&set.digest),
-        hex::encode(&set.simulation_digest)
-    );
-    Ok(CommandOutput::new("proofline.rules/v1", json, text))
+    let Some((set, activation)) = set.zip(found.rule_set.as_ref()) else {
+        return Ok(CommandOutput::new("no rules are in force\n".to_owned(), found));
+    };
+    let rules = table(["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"], set.rules().map(|rule| row(&rule.into())));
+    let views::rules::Activation { activated_index, activated, digest, simulation_digest, .. } = activation;
+    Ok(CommandOutput::new(
+        format!("{rules}in force since entry {activated_index}, {activated}\ndigest {digest}\nsimulation {simulation_digest}\n"),
+        found,
+    ))
 }

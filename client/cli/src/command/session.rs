@@ -5,19 +5,22 @@ pub(super) mod newest;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::{Client, SessionName, SessionView};
-use proofline_proto::logs;
-use proofline_proto::v1::{self, command::Action};
+use proofline_client::SessionName;
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action},
+};
 use proofline_verifier::{TreeSize, escape};
-use serde_json::json;
+use proofline_views::{
+    self as views, Connection, Decimal,
+    describe::{self, entries_in_words},
+    session::{Session, WatchReport, WatchStatus, seal_warning},
+};
 
-use super::{findings::FindingCounts, log::show::entries_in_words, sealed, session_state::ContainmentState, signing::submit, suggestion};
+use super::{findings::FindingCounts, signing::submit, suggestion};
 use crate::{
     arguments::SigningArguments,
-    connection::Connection,
-    describe::{DecodedEntry, entry_table},
-    output::{CommandOutput, facts, line_width, lines},
-    watch,
+    output::{CommandOutput, EntryRow, entry_table, facts, line_width, lines},
 };
 
 const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
@@ -72,14 +75,12 @@ pub(crate) struct SessionSelector {
 
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        SessionCommand::List { tenant, limit, log, selection } => {
-            list(&tenant, limit, selection.filter(), &connection.client_for(log).await?, connection).await
-        }
+        SessionCommand::List { tenant, limit, log, selection } => list(&tenant, selection.filter().as_ref(), log, limit, connection).await,
         SessionCommand::Show(it) => show(it, connection).await,
         SessionCommand::Seal { session, reason, signing } => {
             let name = SessionName { tenant_id: session.tenant, session_id: session.session };
             if signing.sign_to.is_none()
-                && let Some(doubt) = sealed::seal_warning(&name, &connection.with_short_timeout()).await
+                && let Some(doubt) = seal_warning(&name, &connection.with_short_timeout()).await
             {
                 anstream::eprintln!("{doubt}");
             }
@@ -93,36 +94,26 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
 
 async fn list(
     tenant: &str,
+    filter: Option<&v1::SessionFilter>,
+    log: Option<u32>,
     limit: usize,
-    filter: Option<v1::SessionFilter>,
-    logs: &Client,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let (mut found, covered) = match &filter {
-        Some(filter) => newest::first(tenant, filter, limit.saturating_add(1), logs).await?,
-        None => logs.sessions(tenant, limit.saturating_add(1)).await?,
-    };
-    let is_whole = found.len() <= limit;
-    found.truncate(limit);
-    let states = ContainmentState::of_sessions(&found, tenant, connection).await?;
-    let json = found.iter().zip(&states).map(|(session, state)| state.json(session)).collect::<Result<Vec<_>>>()?;
-    let covered = Some(covered).filter(|size| size.0 > 0);
-    let mut beside =
-        covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {}", entries_in_words(size)));
-    losses(0..u32::MAX, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
-    if found.is_empty() && filter.is_none() {
-        beside.push_str(&format!("\ntenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
+    let list = views::session::list(tenant, filter, log, limit, connection).await?;
+    views::session::losses(0..u32::MAX, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
+    let mut notes = Vec::from_iter(
+        list.basis.size().map(|size| format!("as of the newest checkpoint, which covers {}", entries_in_words(TreeSize(size)))),
+    );
+    if list.sessions.is_empty() && filter.is_none() {
+        notes.push(format!("tenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
     }
-    if !is_whole {
-        beside.push_str(&format!("\nTHERE ARE MORE: only {limit} are listed; raise --limit"));
+    if !list.is_whole {
+        notes.push(format!("THERE ARE MORE: only {limit} are listed; raise --limit"));
     }
-    let rows = found.iter().zip(&states).map(|(session, state)| row(session, state.label(session)));
-    let json = json!({ "sessions": json, "is_whole": is_whole, "checkpoint_size": covered.map(|size| size.to_string()) });
-    Ok(CommandOutput::new("proofline.sessions/v1", json, lines(HEADINGS, SHARES, rows, line_width()))
-        .with_note(beside.trim_start().to_owned()))
+    Ok(CommandOutput::new(lines(HEADINGS, SHARES, list.sessions.iter().map(row), line_width()), list.value).with_note(notes.join("\n")))
 }
 
-fn row(session: &v1::SessionSummary, state: String) -> [String; 8] {
+fn row(session: &Session) -> [String; 8] {
     [
         session.session_id.clone(),
         session.agent_id.clone(),
@@ -131,52 +122,47 @@ fn row(session: &v1::SessionSummary, state: String) -> [String; 8] {
         session.entries.to_string(),
         session.first_index.to_string(),
         session.last_index.to_string(),
-        state,
+        session.state_label(),
     ]
 }
 
 async fn show(selector: SessionSelector, connection: &Connection) -> Result<CommandOutput> {
     let name = SessionName { tenant_id: selector.tenant, session_id: selector.session };
-    connection.catch_up().await;
-    let found = connection.client.session(&name).await;
-    let SessionView { summary, members, size, rejected, rejected_unknown } = suggestion::with_suggestion(found, &name, connection).await?;
-    let state = ContainmentState::of_session(&summary, connection).await?;
-    let entries = members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<Vec<_>, _>>()?;
-    let (watched, watch) = watch::of_session(&(summary.tenant_id.clone(), summary.session_id.clone()), &members)?;
-    let mut known = vec![
-        ("session", summary.session_id.clone()),
-        ("tenant", summary.tenant_id.clone()),
-        ("agent", summary.agent_id.clone()),
-        ("initiator", summary.initiator.as_ref().map(principal).unwrap_or_default()),
-        ("parent", summary.parent_session_id.clone()),
-        ("entries", summary.entries.to_string()),
-        ("state", state.label(&summary)),
-        ("as of", as_of(size, connection)),
+    let detail = suggestion::with_suggestion(views::session::detail(&name, connection).await, &name, connection).await?.value;
+    let session = &detail.session;
+    views::session::losses(session.open_during(), connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
+    let mut rows = vec![
+        ("session", session.session_id.clone()),
+        ("tenant", session.tenant_id.clone()),
+        ("agent", session.agent_id.clone()),
+        ("initiator", session.initiator.as_ref().map(principal).unwrap_or_default()),
+        ("parent", session.parent_session_id.clone()),
+        ("entries", session.entries.to_string()),
+        ("state", session.state_label()),
+        ("as of", as_of(TreeSize(detail.checkpoint_size.0), connection)),
     ];
-    let open_during = logs::log_of(summary.first_index)..if summary.sealed { logs::log_of(summary.last_index) } else { u32::MAX };
-    losses(open_during, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
-    if summary.sealed {
-        known.push(("rejected since", sealed::rejected(&rejected, rejected_unknown)));
-    }
-    known.extend(watched);
-    let mut text = facts(known);
-    text.push('\n');
-    text.push_str(&entry_table(entries.iter().map(DecodedEntry::entry_row).collect(), line_width()));
+    rows.extend(session.sealed.then(|| ("rejected since", detail.rejections.to_string())));
+    rows.extend(watch_rows(&detail.watched));
     let mut findings = FindingCounts::default();
-    entries.iter().for_each(|entry| findings.add(entry.findings()));
-    text.push_str(&findings.in_words(connection).await);
-    let entries = entries.iter().map(DecodedEntry::json).collect::<Result<Vec<_>, _>>()?;
-    let session = state.json(&summary)?;
-    let rejected: Vec<_> = rejected.iter().map(ToString::to_string).collect();
-    let json = json!({
-        "session": session,
-        "entries": entries,
-        "watched": watch,
-        "rejected": rejected,
-        "rejected_unknown": rejected_unknown || (summary.sealed && logs::log_of(size.0) < connection.client.newest_log()),
-        "checkpoint_size": size.to_string(),
+    detail.entries.iter().for_each(|entry| findings.add(entry.findings()));
+    let entries = entry_table(detail.entries.iter().map(EntryRow::from).collect(), line_width());
+    Ok(CommandOutput::new(format!("{}\n{entries}{}", facts(rows), findings.in_words(connection).await), detail))
+}
+
+fn watch_rows(report: &WatchReport) -> impl Iterator<Item = (&'static str, String)> {
+    let time = |unix_ns: Decimal| describe::time(unix_ns.0);
+    let periods = report.by.iter().map(move |it| {
+        let how = match it.state {
+            WatchStatus::Watching => "at least",
+            WatchStatus::Ended => "when it stopped watching",
+            WatchStatus::Lost => "then silent",
+        };
+        ("watched by", format!("{} ({}), {} to {}, {how}", it.connector, it.collector_id, time(it.from_unix_ns), time(it.to_unix_ns)))
     });
-    Ok(CommandOutput::new("proofline.session/v1", json, text))
+    periods.chain(report.gaps.iter().map(move |gap| {
+        let until = gap.to_unix_ns.map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
+        ("NOBODY WATCHED", format!("from {} {until}", time(gap.from_unix_ns)))
+    }))
 }
 
 fn as_of(size: TreeSize, connection: &Connection) -> String {
@@ -187,16 +173,6 @@ fn as_of(size: TreeSize, connection: &Connection) -> String {
         }
         _ => format!("the newest checkpoint, which covers {}", entries_in_words(size)),
     }
-}
-
-/// Describes the entries that these logs lost. Like all session data, this is unverified.
-fn losses(range: std::ops::Range<u32>, connection: &Connection) -> Vec<String> {
-    let known = connection.client.known_logs();
-    let said = |log| {
-        let lost = known.end(log)?.loss()?.lost();
-        (!lost.is_empty()).then(|| format!("entries {} to {} of log {log} are lost, and some may belong here", lost.start, lost.end - 1))
-    };
-    (range.start..range.end.min(known.newest())).filter_map(said).collect()
 }
 
 /// Names a person or a service, with the identity provider where there is one.

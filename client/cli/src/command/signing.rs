@@ -10,29 +10,74 @@ use proofline_client::{
     CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command,
 };
 use proofline_proto::v1::{self, SignedCommand, command::Action};
+use proofline_verifier::{command_authority, escape_json};
+use proofline_views::{
+    Connection,
+    command_file::{COMMAND_LIFETIME, CommandFile},
+    describe::cosigners,
+    report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
+};
 use prost::Message as _;
-use serde_json::json;
 
-use super::log::show::cosigners;
 use crate::{
     arguments::{PublicKeyArguments, SignerFile, SigningArguments},
-    command_file::CommandFile,
-    connection::Connection,
     exit::{Exit, UsageError},
     identity::ProfileIdentity,
-    output::CommandOutput,
+    output::{CommandOutput, facts},
     prompt::read_key,
 };
 
-/// Long enough for every retry, too short to be useful to a thief.
-pub(super) const COMMAND_LIFETIME: Duration = Duration::from_secs(300);
 /// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its own time.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// Timeout for each other node when the first node's acknowledgement cannot be proven.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A signed command that was submitted, or written to a file for the next signer.
+pub(crate) struct Submission {
+    pub(crate) text: String,
+    pub(crate) exit: Exit,
+    document: SubmissionDocument,
+}
+
+enum SubmissionDocument {
+    Committed(Box<CommandResult>),
+    Written(Box<SignedCommandDocument>),
+}
+
+impl Submission {
+    /// Returns `None` if the command went to a file.
+    pub(crate) fn committed(&self) -> Option<&CommandResult> {
+        match &self.document {
+            SubmissionDocument::Committed(result) => Some(result),
+            SubmissionDocument::Written(_) => None,
+        }
+    }
+
+    pub(crate) fn details(&mut self) -> &mut CommandDetails {
+        match &mut self.document {
+            SubmissionDocument::Committed(result) => &mut result.details,
+            SubmissionDocument::Written(file) => &mut file.details,
+        }
+    }
+}
+
+impl From<Submission> for CommandOutput {
+    fn from(Submission { text, exit, document }: Submission) -> Self {
+        let output = match document {
+            SubmissionDocument::Committed(result) => Self::new(text, *result),
+            SubmissionDocument::Written(file) => Self::new(text, *file),
+        };
+        output.with_exit(exit)
+    }
+}
+
+/// Runs [`sign_and_submit`] for a command that adds nothing to its output.
+pub(crate) async fn submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+    Ok(sign_and_submit(action, signing, connection).await?.into())
+}
+
 /// Signs an action with every signer, and submits it or writes it to a file.
-pub(super) async fn submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn sign_and_submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<Submission> {
     let signatories = signatories(&signing.signers, connection)?;
     if signing.sign_to.is_some() {
         // Signing also works offline, for the newest log that the profile knows.
@@ -56,7 +101,7 @@ pub(super) async fn submit_for(
     by: &[Signatory],
     signing: &SigningArguments,
     connection: &Connection,
-) -> Result<CommandOutput> {
+) -> Result<Submission> {
     let life = match signing.sign_to {
         Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW,
         None => COMMAND_LIFETIME,
@@ -80,11 +125,11 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
 
 /// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If the proof fails, retries on every other
 /// node, which is safe because commands are idempotent.
-pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Submission> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
     if registers_second_node(&command, connection).await {
-        return Ok(answer(&committed, ProofStatus::NotYet, String::new()).with_exit(Exit::Undecided));
+        return Ok(Submission { exit: Exit::Undecided, ..answer(&committed, ProofStatus::NotYet, String::new()) });
     }
     let error = match prove(&connection.client, &command, &committed, connection).await {
         Ok(proven) => return Ok(answer(&committed, ProofStatus::Proven(&proven), String::new())),
@@ -99,12 +144,12 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
         (false, None) => Exit::Undecided,
     };
     let is_unread = matches!(error.downcast_ref(), Some(ProofError::NotAllowed { .. }));
-    Ok(match found {
+    let submission = match found {
         Some((committed, proven)) => answer(&committed, ProofStatus::Proven(&proven), doubt),
         None if is_unread => answer(&committed, ProofStatus::NotAllowed, doubt),
         None => answer(&committed, ProofStatus::Unproven, doubt),
-    }
-    .with_exit(exit))
+    };
+    Ok(Submission { exit, ..submission })
 }
 
 /// A majority of two registered nodes is both, so waiting for a checkpoint would only keep the second one from joining.
@@ -156,7 +201,7 @@ async fn retry_on_other_nodes(command: &SignedCommand, connection: &Connection) 
 }
 
 /// Formats the result of a command, after any warning about it.
-fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> CommandOutput {
+fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> Submission {
     let index = committed.index;
     let text = match found {
         ProofStatus::Proven(proven) => {
@@ -180,25 +225,26 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
         ProofStatus::Proven(proven) => Some(proven),
         ProofStatus::NotAllowed | ProofStatus::NotYet | ProofStatus::Unproven => None,
     };
-    let json = json!({
-        "index": index.to_string(),
-        "proven": proven.is_some(),
-        "covered": proven.is_some(),
-        "checkpoint_size": proven.map(|proven| proven.checkpoint.size.to_string()),
-    });
-    CommandOutput::new("proofline.command/v1", json, text)
+    let result = CommandResult {
+        index: index.into(),
+        proven: proven.is_some(),
+        covered: proven.is_some(),
+        checkpoint_size: proven.map(|proven| proven.checkpoint.size.into()),
+        details: CommandDetails::default(),
+    };
+    Submission { text, exit: Exit::Done, document: SubmissionDocument::Committed(Box::new(result)) }
 }
 
-fn write(command: &CommandFile, file: &Path) -> Result<CommandOutput> {
+fn write(command: &CommandFile, file: &Path) -> Result<Submission> {
     command.create(file)?;
-    Ok(written(command, file))
+    written(command, file)
 }
 
 /// Describes a command file, and the next step.
-pub(super) fn written(command: &CommandFile, file: &Path) -> CommandOutput {
+pub(super) fn written(command: &CommandFile, file: &Path) -> Result<Submission> {
     let next = if command.is_signed_by_enough() { "submit" } else { "sign" };
-    let text = format!("{}\nnext: proofline access command {next} {}\n", command.text(), file.display());
-    CommandOutput::new(crate::command_file::SCHEMA, command.json(), text)
+    let text = format!("{}\nnext: proofline access command {next} {}\n", command_text(command)?, file.display());
+    Ok(Submission { text, exit: Exit::Done, document: SubmissionDocument::Written(Box::new(command.document())) })
 }
 
 impl SignerFile {
@@ -216,4 +262,22 @@ impl PublicKeyArguments {
             (None, None) => Err(UsageError("give --public-key or --key").into()),
         }
     }
+}
+
+/// Describes what is signed, by whom, and what is missing.
+pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
+    let (document, (role, needed)) = (command.document(), command_authority(command.action()));
+    let role = match role {
+        v1::OperatorRole::Registrar => "registrar",
+        v1::OperatorRole::Responder => "responder",
+        v1::OperatorRole::Unspecified => "?",
+    };
+    let facts = facts([
+        ("ledger", document.origin),
+        ("command", document.summary),
+        ("expires", document.expires),
+        ("signed by", document.signed_by.join(", ")),
+        ("needs", format!("{needed} different keys, each of a {role}")),
+    ]);
+    Ok(format!("{facts}\n{}\n", escape_json(&serde_json::to_string_pretty(&document.command)?)))
 }

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use proofline_client::{CallError, SessionName};
+use proofline_client::SessionName;
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{EntryKey, escape};
+use proofline_views::{self as views, Connection, error::is_unknown_session};
 
-use super::{agent, lineage};
-use crate::{
-    connection::Connection,
-    exit::{NotFoundError, is_unknown_session},
-};
+use crate::exit::NotFoundError;
 
 /// Timeout for listing the known names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,7 +20,7 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
     }
     if question.from_unix_ns != 0 || question.to_unix_ns != 0 {
         let whole = v1::LineageQuestion { depth: 0, from_index: 0, to_index: 0, from_unix_ns: 0, to_unix_ns: 0, ..question.clone() };
-        let outside = lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.summary.entries;
+        let outside = views::lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.summary.entries;
         if outside > 0 {
             let entries = match outside {
                 1 => "1 entry of the same query was".to_owned(),
@@ -70,18 +67,18 @@ async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
 }
 
 /// Lists the known names of the key's kind. Only sessions and agents can be listed.
-async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>, CallError> {
+async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>> {
     match key.dimension {
         Dimension::Session => sessions(&key.tenant_id, connection).await,
         Dimension::Agent => {
-            let agents = agent::agents(&key.tenant_id, v1::AgentState::Unspecified, connection).await?;
-            Ok(agents.into_iter().map(|it| it.agent_id).collect())
+            let agents = views::agent::list(&key.tenant_id, None, connection).await?.value.agents;
+            Ok(agents.iter().map(|it| it.agent_id.clone()).collect())
         }
         _ => Ok(Vec::new()),
     }
 }
 
-async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>, CallError> {
+async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> {
     let (sessions, _) = connection.client.sessions(tenant, usize::MAX).await?;
     Ok(sessions.into_iter().map(|it| it.session_id).collect())
 }

@@ -1,27 +1,25 @@
 //! Entries as OCSF events. Every entry makes one, and each of its findings one more.
 
+use proofline_forms as form;
 use proofline_proto::{
     logs,
     v1::{self, ActionVerb, OutcomeStatus, Verdict, command::Action, entry_core::Body, event},
 };
 use proofline_verifier::{LogEntry, LogHash};
+use proofline_views::{describe, entry::DecodedEntry};
 use prost::Message as _;
 use serde_json::{Value, json};
 
 use super::schema::{API_ACTIVITY, MILLISECOND_NS, PRODUCT, prune};
-use crate::{
-    describe::{self, DecodedEntry, verdict},
-    form,
-};
 
 const VERSION: &str = "1.8.0";
 
 /// Number, name and profiles.
 type Class = (u64, &'static str, &'static [&'static str]);
+
 const API: Class = (API_ACTIVITY, "API Activity", &["ai_operation", "security_control"]);
 const FINDING: Class = (2004, "Detection Finding", &["host", "security_control"]);
 const REMEDIATION: Class = (7001, "Remediation Activity", &[]);
-
 const OTHER: u64 = 99;
 const SUCCESS: u64 = 1;
 const FAILURE: u64 = 2;
@@ -147,7 +145,7 @@ fn action(decided: Verdict) -> Value {
         Verdict::Unspecified => (0, "Unknown"),
         Verdict::Allow => (1, "Allowed"),
         Verdict::Deny => (2, "Denied"),
-        Verdict::RequireApproval | Verdict::StepUp => (OTHER, verdict(decided)),
+        Verdict::RequireApproval | Verdict::StepUp => (OTHER, describe::verdict(decided)),
     };
     json!({ "action_id": id, "action": name })
 }

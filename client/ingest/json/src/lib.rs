@@ -15,6 +15,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
 mod phrase;
+mod schema;
 
 use std::sync::LazyLock;
 
@@ -24,6 +25,7 @@ use serde_json::{Map, Value as Json};
 use thiserror::Error;
 
 pub use phrase::command_phrase;
+pub use schema::{MessageSchema, json_schema};
 
 const PACKAGE: &str = "proofline.v1";
 /// Bytes fields that embed a message.

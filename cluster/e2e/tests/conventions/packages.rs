@@ -34,9 +34,28 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-tools", &["proofline-ledger", "proofline-proto"], &[]),
     ("proofline-traces", &["proofline-ledger", "proofline-proto", "proofline-tools"], &[]),
     (
+        "proofline-views",
+        &["proofline-client", "proofline-forms", "proofline-joining", "proofline-ledger", "proofline-proto", "proofline-verifier"],
+        &[],
+    ),
+    (
+        "proofline-console",
+        &[
+            "proofline-client",
+            "proofline-forms",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-traces",
+            "proofline-verifier",
+            "proofline-views",
+        ],
+        &[],
+    ),
+    (
         "proofline",
         &[
             "proofline-client",
+            "proofline-console",
             "proofline-forms",
             "proofline-joining",
             "proofline-ledger",
@@ -44,6 +63,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-tools",
             "proofline-traces",
             "proofline-verifier",
+            "proofline-views",
         ],
         &[],
     ),
@@ -74,6 +94,7 @@ const LIBRARIES: &[&str] = &[
     "proofline-tools",
     "proofline-traces",
     "proofline-verifier",
+    "proofline-views",
     "proofline-witness",
 ];
 

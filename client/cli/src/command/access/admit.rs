@@ -14,12 +14,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use proofline_client::IfExists;
 use proofline_joining::{Fingerprint, JoinRequest, JoinResponse as Given, RequestedIdentity, RootStore, passphrase};
-use serde_json::json;
+use proofline_views::{
+    Connection,
+    report::admin::{Admission, AdmissionReport},
+};
 
 use crate::{
     arguments::{SignerFile, signer},
-    connection::Connection,
-    exit::Exit,
     output::{CommandOutput, table},
     prompt::confirm,
 };
@@ -147,15 +148,16 @@ fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
             "\nsend each answer to its requester, and tell the fingerprint by phone or in person: anyone who can replace the file can forge the log\n",
         );
     }
-    let json = asked.iter().zip(outcomes).map(|(asked, outcome)| match outcome {
-        AdmissionResult::Admitted { answer, fingerprint } => {
-            json!({ "name": asked.request.name, "answer": answer.display().to_string(), "fingerprint": fingerprint.to_string() })
-        }
-        AdmissionResult::Pending { whom } => {
-            json!({ "name": asked.request.name, "request": asked.path.display().to_string(), "waits_for": whom })
+    let requests = asked.iter().zip(outcomes).map(|(file, outcome)| {
+        let name = file.request.name.clone();
+        match outcome {
+            AdmissionResult::Admitted { answer, fingerprint } => {
+                Admission::Admitted { name, answer: answer.display().to_string(), fingerprint: fingerprint.to_string() }
+            }
+            AdmissionResult::Pending { whom } => Admission::Pending { name, request: file.path.display().to_string(), waits_for: whom },
         }
     });
-    CommandOutput::new("proofline.admitted/v1", json!({ "requests": json.collect::<Vec<_>>() }), text).with_exit(Exit::Done)
+    CommandOutput::new(text, AdmissionReport { requests: requests.collect() })
 }
 
 /// Reads the trust policy that all requesters get.

@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
-use serde_json::{Value, json};
+use proofline_views::{self as views, Connection};
 
 use crate::{
     arguments::{PublicKeyArguments, SigningArguments, VantageName},
     command::signing::submit,
-    connection::Connection,
-    form,
     output::{CommandOutput, facts, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectorCommand {
@@ -91,7 +86,7 @@ pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> R
             let action = Action::RevokeCollector(v1::RevokeCollector { collector_id: id, reason });
             submit(action, &signing, connection).await
         }
-        CollectorCommand::List { tenant } => list(&tenant.unwrap_or_default(), connection).await,
+        CollectorCommand::List { tenant } => list(tenant.as_deref(), connection).await,
         CollectorCommand::Head { id, lane } => head(id, lane, connection).await,
     }
 }
@@ -111,22 +106,9 @@ async fn register(arguments: CollectorRegistration, connection: &Connection) -> 
     submit(action, &arguments.signing, connection).await
 }
 
-/// Lists the collectors of a tenant; of all tenants if `tenant` is empty.
-pub(crate) async fn collectors(tenant: &str, connection: &Connection) -> Result<Vec<v1::CollectorSummary>, CallError> {
-    let ask = |link: Link, after_collector_id| {
-        let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
-        async move { link.control_api().list_collectors(request).await }
-    };
-    let mut found = connection.all_pages(ask, |page| (page.collectors, page.next_after)).await?;
-    // A node of an earlier release lists those of all tenants.
-    found.retain(|it| tenant.is_empty() || it.registration.as_ref().is_some_and(|of| of.tenant_id == tenant));
-    Ok(found)
-}
-
-pub(crate) async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let found = collectors(tenant, connection).await?;
-    let json = found.iter().map(|it| form::to_json("CollectorSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    Ok(CommandOutput::new("proofline.collectors/v1", json!({ "collectors": json }), table(HEADINGS, found.iter().map(row))))
+pub(crate) async fn list(tenant: Option<&str>, connection: &Connection) -> Result<CommandOutput> {
+    let list = views::collector::list(tenant, connection).await?.value;
+    Ok(CommandOutput::new(table(HEADINGS, list.collectors.iter().map(|collector| row(collector))), list))
 }
 
 const HEADINGS: [&str; 6] = ["COLLECTOR", "TENANT", "IDENTITY", "AGENTS", "PUBLIC KEY", "STATE"];
@@ -142,24 +124,13 @@ fn row(collector: &v1::CollectorSummary) -> [String; 6] {
 }
 
 async fn head(id: String, lane: u32, connection: &Connection) -> Result<CommandOutput> {
-    let request = v1::GetCollectorHeadRequest { collector_id: id, lane };
-    let call = |link: Link| {
-        let request = request.clone();
-        async move { link.ingest_api().get_collector_head(request).await }
-    };
-    let head = connection.client.call(call).await?;
-    let last = head.last.clone().unwrap_or_default();
-    let state = match (head.epoch, head.closed) {
-        (0, _) => "never opened",
-        (_, true) => "closed",
-        (_, false) => "open",
-    };
+    let lane = views::collector::head(&id, lane, connection).await?.value;
+    let last = lane.head.last.clone().unwrap_or_default();
     let text = facts([
-        ("lane", state.to_owned()),
-        ("epoch", head.epoch.to_string()),
+        ("lane", lane.state.to_owned()),
+        ("epoch", lane.head.epoch.to_string()),
         ("last batch", format!("{} of epoch {}", last.sequence, last.epoch)),
         ("digest", hex::encode(&last.digest)),
     ]);
-    let json = json!({ "state": state, "head": form::to_json("GetCollectorHeadResponse", &head).unwrap_or(Value::Null) });
-    Ok(CommandOutput::new("proofline.collector-head/v1", json, text))
+    Ok(CommandOutput::new(text, lane))
 }

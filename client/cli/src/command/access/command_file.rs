@@ -7,15 +7,14 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
+use proofline_views::{Connection, command_file::CommandFile};
 
 use crate::{
     arguments::{SignerFile, signer},
     command::{
         cluster::logs::await_successor,
-        signing::{send, written},
+        signing::{command_text, send, written},
     },
-    command_file::{CommandFile, SCHEMA},
-    connection::Connection,
     output::CommandOutput,
 };
 
@@ -51,7 +50,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
     match command {
         CommandFileCommand::Show { file } => {
             let command = CommandFile::read(&file)?;
-            Ok(CommandOutput::new(SCHEMA, command.json(), command.text()))
+            Ok(CommandOutput::new(command_text(&command)?, command.document()))
         }
         CommandFileCommand::Sign { file, signer, yes } => {
             let mut command = CommandFile::read(&file)?;
@@ -61,7 +60,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
             }
             command.sign(&signatory)?;
             command.replace(&file)?;
-            Ok(written(&command, &file))
+            Ok(written(&command, &file)?.into())
         }
         CommandFileCommand::Submit { file } => {
             let (command, connection) = (CommandFile::read(&file)?, connect()?);
@@ -70,7 +69,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
             let answer = send(command.into_signed(), &connection).await?;
             Ok(match order {
                 Some(order) => await_successor(&order, answer, &connection).await,
-                None => answer,
+                None => answer.into(),
             })
         }
     }
@@ -82,7 +81,7 @@ fn confirm(command: &CommandFile, signer: &SignerFile) -> Result<()> {
         io::stdin().is_terminal(),
         "no terminal to confirm on: check the command with `proofline access command show`, then give --yes"
     );
-    anstream::eprint!("{}\nSign this as {}? [y/N] ", command.text(), proofline_verifier::escape(&signer.operator_id));
+    anstream::eprint!("{}\nSign this as {}? [y/N] ", command_text(command)?, proofline_verifier::escape(&signer.operator_id));
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
 use proofline_client::IfExists;
 use proofline_joining::{Fingerprint, JoinRequest, JoinResponse as Given, KeyFiles, RequestedIdentity, Role, write_private};
-use serde_json::json;
+use proofline_views::report::admin::{JoinReport, JoinRequestReport};
 
 use self::arguments::{JoinCommand, JoinPaths};
 use crate::{
@@ -79,13 +79,15 @@ fn create_request(name: &str, wants: RequestedIdentity, paths: JoinPaths, usual:
         ("keys", directory.display().to_string()),
     ]);
     text.push_str("\nnext: send the request to a registrar. When you have the answer, run: proofline access join answer\n");
-    let json = json!({
-        "request": out.display().to_string(),
-        "summary": request.summary(),
-        "fingerprint": fingerprint,
-        "directory": directory.display().to_string(),
-    });
-    Ok(CommandOutput::new("proofline.join/v1", json, text))
+    Ok(CommandOutput::new(
+        text,
+        JoinRequestReport {
+            request: out.display().to_string(),
+            summary: request.summary(),
+            fingerprint,
+            directory: directory.display().to_string(),
+        },
+    ))
 }
 
 /// Returns the directory of the keys that an answer is for.
@@ -183,5 +185,5 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
     let usual = identity::directory() == keys.directory;
     let profile = if usual { String::new() } else { format!("export PROOFLINE_PROFILE={}\n", fs::canonicalize(&path)?.display()) };
     let text = format!("{}\nnext:\n{profile}{next}\n", facts([("ledger", answer.origin.clone()), ("profile", path.display().to_string())]));
-    Ok(CommandOutput::new("proofline.joined/v1", json!({ "origin": answer.origin, "profile": path.display().to_string() }), text))
+    Ok(CommandOutput::new(text, JoinReport::Client { origin: answer.origin.clone(), profile: path.display().to_string() }))
 }

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
-use serde_json::json;
+use proofline_views::report::admin::KeyReport;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -75,5 +75,5 @@ fn locked(file: &Path, key: &SigningKey) -> Result<Zeroizing<String>> {
 fn show(file: &Path, key: &SigningKey) -> CommandOutput {
     let public_key = hex::encode(key.verifying_key().as_bytes());
     let text = facts([("file", file.display().to_string()), ("public key", public_key.clone())]);
-    CommandOutput::new("proofline.key/v1", json!({ "file": file.display().to_string(), "public_key": public_key }), text)
+    CommandOutput::new(text, KeyReport { file: file.display().to_string(), public_key })
 }

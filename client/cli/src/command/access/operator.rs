@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
-use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection};
 
 use crate::{
     arguments::{PublicKeyArguments, SigningArguments},
     command::signing::submit,
-    connection::Connection,
-    form,
     output::{CommandOutput, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OperatorCommand {
@@ -81,13 +76,8 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
 }
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after_operator_id| {
-        let request = v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_operators(request).await }
-    };
-    let found = connection.all_pages(ask, |page| (page.operators, page.next_after)).await?;
-    let json = found.iter().map(|it| form::to_json("OperatorSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    Ok(CommandOutput::new("proofline.operators/v1", json!({ "operators": json }), table(HEADINGS, found.iter().map(row))))
+    let list = views::registry::operators(connection).await?.value;
+    Ok(CommandOutput::new(table(HEADINGS, list.operators.iter().map(|operator| row(operator))), list))
 }
 
 const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STATE"];

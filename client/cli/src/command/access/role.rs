@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    form,
     output::{CommandOutput, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleCommand {
@@ -76,17 +71,11 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
 }
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after| {
-        let request = v1::ListGrantsRequest { after, page_size: PAGE_SIZE };
-        async move { link.control_api().list_grants(request).await }
-    };
-    let found = connection.all_pages(ask, |page| (page.grants, page.next_after)).await?;
-    let json = found.iter().map(|it| form::to_json("RoleGrant", it)).collect::<Result<Vec<_>, _>>()?;
-    let row = |of: &v1::RoleGrant| {
-        let role = of.role().as_str_name().trim_start_matches("ROLE_").to_ascii_lowercase();
-        [of.spiffe_id.clone(), role, of.tenant_id.clone()]
-    };
-    Ok(CommandOutput::new("proofline.roles/v1", json!({ "grants": json }), table(["IDENTITY", "ROLE", "TENANT"], found.iter().map(row))))
+    let list = views::registry::roles(connection).await?.value;
+    let rows = list.grants.iter().map(|grant| {
+        [grant.spiffe_id.clone(), grant.role().as_str_name().trim_start_matches("ROLE_").to_ascii_lowercase(), grant.tenant_id.clone()]
+    });
+    Ok(CommandOutput::new(table(["IDENTITY", "ROLE", "TENANT"], rows), list))
 }
 
 fn grant(arguments: &RoleArguments) -> v1::RoleGrant {

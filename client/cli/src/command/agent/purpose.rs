@@ -4,20 +4,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::rfc3339_of_nanoseconds;
-use serde_json::json;
+use proofline_views::{self as views, Connection};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    form,
     output::{CommandOutput, table},
 };
 
-const PAGE_SIZE: u32 = 500;
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -80,25 +76,15 @@ pub(super) async fn run(command: PurposeCommand, connection: &Connection) -> Res
     }
 }
 
-/// Returns every purpose that a tenant declared.
-pub(crate) async fn declared(tenant: &str, connection: &Connection) -> Result<Vec<v1::DeclarePurpose>, CallError> {
-    let ask = |link: Link, after_purpose_id| {
-        let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_purposes(request).await }
-    };
-    connection.all_pages(ask, |page| (page.purposes, page.next_after)).await
-}
-
 async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let found = declared(tenant, connection).await?;
-    let json = found.iter().map(|it| form::to_json("DeclarePurpose", it)).collect::<Result<Vec<_>, _>>()?;
+    let list = views::registry::purposes(tenant, connection).await?.value;
     let any = |names: &[String]| if names.is_empty() { "any".to_owned() } else { names.join(" ") };
-    let rows = found.iter().map(|it| {
+    let rows = list.purposes.iter().map(|it| {
         let ends = if it.expires_unix_ns == 0 { "never".to_owned() } else { rfc3339_of_nanoseconds(it.expires_unix_ns) };
         [it.purpose_id.clone(), any(&it.allowed_tools), any(&it.allowed_resources), any(&it.regions), ends, it.description.clone()]
     });
     let headings = ["PURPOSE", "TOOLS", "RESOURCES", "REGIONS", "ENDS", "DESCRIPTION"];
-    Ok(CommandOutput::new("proofline.purposes/v1", json!({ "purposes": json }), table(headings, rows)))
+    Ok(CommandOutput::new(table(headings, rows), list))
 }
 
 async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {

@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection, describe};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServerCommand {
@@ -69,14 +64,9 @@ async fn register(arguments: ServerArguments, connection: &Connection) -> Result
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after_server_id| {
-        let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_servers(request).await }
-    };
-    let found = connection.all_pages(ask, |page| (page.servers, page.next_after)).await?;
-    let json = found.iter().map(|it| form::to_json("ServerSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let list = views::registry::servers(tenant, connection).await?.value;
     let headings = ["SERVER", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER"];
-    Ok(CommandOutput::new("proofline.servers/v1", json!({ "servers": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new(table(headings, list.servers.iter().map(|server| row(server.0.clone()))), list))
 }
 
 fn row(summary: v1::ServerSummary) -> [String; 5] {

@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection, describe};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ToolCommand {
@@ -86,17 +81,10 @@ fn pin(arguments: &PinArguments, beside_others: bool) -> v1::PinTool {
 }
 
 async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after| {
-        let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
-        async move { link.control_api().list_tools(request).await }
-    };
-    let mut found = connection.all_pages(ask, |page| (page.tools, page.next_after)).await?;
-    found.retain(|it| it.drift || !drifted);
-    // They come in the order of their hashes.
-    found.sort_by(|one, other| (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name)));
-    let json = found.iter().map(|it| form::to_json("ToolSummary", it)).collect::<Result<Vec<_>, _>>()?;
+    let mut list = views::registry::tools(tenant, connection).await?.value;
+    list.tools.retain(|tool| tool.drift || !drifted);
     let headings = ["SERVER", "TOOL", "STATE", "NEWEST DEFINITION", "SINCE", "GOOD"];
-    Ok(CommandOutput::new("proofline.tools/v1", json!({ "tools": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new(table(headings, list.tools.iter().map(|tool| row(tool.0.clone()))), list))
 }
 
 fn row(tool: v1::ToolSummary) -> [String; 6] {

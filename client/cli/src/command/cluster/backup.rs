@@ -7,12 +7,15 @@ use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
 use proofline_client::{Backup, BackupReport, Link};
 use proofline_proto::v1;
-use serde_json::json;
+use proofline_views::{
+    Connection,
+    connection::CheckedCheckpoint,
+    report::evidence::{BackupResult, BackupVerification},
+};
 
 use crate::{
     arguments::GlobalOptions,
     command::evidence::verify,
-    connection::{CheckedCheckpoint, Connection},
     exit::Exit,
     identity,
     output::{CommandOutput, facts},
@@ -92,21 +95,21 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ("repaired", named(&repaired)),
         ("not in it", "payloads, private keys, certificates, the trust policy".to_owned()),
     ];
-    let json = json!({
-        "directory": directory,
-        "origin": checkpoint.origin.as_str(),
-        "size": checkpoint.size.to_string(),
-        "root": checkpoint.root.to_string(),
-        "entries": entries.to_string(),
-        "fetched": fetched_entries.to_string(),
-        "fetched_signature_bytes": fetched_signature_bytes.to_string(),
-        "files": files.to_string(),
-        "bytes": bytes.to_string(),
-        "written_bytes": written_bytes.to_string(),
-        "reread_bytes": reread_bytes.to_string(),
-        "repaired": repaired,
-    });
-    Ok(CommandOutput::new("proofline.backup/v1", json, facts(rows)))
+    let result = BackupResult {
+        directory,
+        origin: checkpoint.origin.to_string(),
+        size: checkpoint.size.into(),
+        root: checkpoint.root.to_string(),
+        entries: entries.into(),
+        fetched: fetched_entries.into(),
+        fetched_signature_bytes: fetched_signature_bytes.into(),
+        files: files.into(),
+        bytes: bytes.into(),
+        written_bytes: written_bytes.into(),
+        reread_bytes: reread_bytes.into(),
+        repaired,
+    };
+    Ok(CommandOutput::new(facts(rows), result))
 }
 
 /// Works offline.
@@ -142,18 +145,18 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         ("damaged", named(&found.damaged)),
         ("missing", named(&found.missing)),
     ];
-    let json = json!({
-        "exit_code": exit.number(),
-        "verdict": verdict,
-        "directory": directory,
-        "compared_with_policy": has_policy,
-        "logs": logs.to_string(),
-        "entries": entries.to_string(),
-        "files": found.files.to_string(),
-        "damaged": found.damaged,
-        "missing": found.missing,
-    });
-    Ok(CommandOutput::new("proofline.backup-check/v1", json, facts(rows)).with_exit(exit))
+    let result = BackupVerification {
+        exit_code: exit.number(),
+        verdict,
+        directory,
+        compared_with_policy: has_policy,
+        logs: logs.into(),
+        entries: entries.into(),
+        files: found.files.into(),
+        damaged: found.damaged,
+        missing: found.missing,
+    };
+    Ok(CommandOutput::new(facts(rows), result).with_exit(exit))
 }
 
 fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {

@@ -11,15 +11,12 @@ use proofline_client::{IfExists, policy_of, write_file};
 use proofline_ledger::{check_genesis, limits::APPLY_VERSION_FINAL};
 use proofline_proto::v1;
 use proofline_verifier::{decode_canonical, escape_json};
+use proofline_views::{Proto, report::admin::GenesisReport};
 use prost::Message as _;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::{
-    form,
-    output::{CommandOutput, facts},
-};
+use crate::output::{CommandOutput, facts};
 
 const GENESIS_HELP: &str = "\
 The plan is a TOML file with public keys only; `proofline access keys show FILE` prints one.
@@ -213,10 +210,9 @@ fn show(genesis: &v1::Genesis, file: &Path) -> Result<CommandOutput> {
         ("may seal", if responders == 0 { "nobody, until a responder key is registered".to_owned() } else { responders.to_string() }),
         ("nodes", genesis.nodes.len().to_string()),
     ]);
-    let whole: Value = form::to_json("Genesis", genesis)?;
+    let whole = Proto(genesis.clone());
     text.push_str(&format!("\n{}\n", escape_json(&serde_json::to_string_pretty(&whole)?)));
-    let json = json!({ "file": file.display().to_string(), "sha256": sha256, "genesis": whole });
-    Ok(CommandOutput::new("proofline.genesis/v1", json, text))
+    Ok(CommandOutput::new(text, GenesisReport { file: file.display().to_string(), sha256, genesis: whole }))
 }
 
 impl OperatorRole {

@@ -7,17 +7,13 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
-use proofline_client::Link;
-use proofline_proto::{logs, v1};
-use proofline_verifier::{KeyName, SignatureType, VerifierKey};
-use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use proofline_proto::v1;
+use proofline_views::{self as views, Connection, cluster::logs::LogSummary};
 
 pub(crate) use self::end::await_successor;
 use crate::{
     arguments::{SignerFile, SigningArguments, signer},
-    connection::Connection,
-    output::{CommandOutput, facts},
+    output::{CommandOutput, facts, not_proven},
 };
 
 pub(crate) const UNCONFIRMED: &str =
@@ -90,18 +86,6 @@ fn log_key(text: &str) -> Result<[u8; 32], &'static str> {
     hex::FromHex::from_hex(text).map_err(|_| "expected the 64 hex digits that `proofline cluster logs prepare` printed")
 }
 
-fn verifier_key(origin: &str, public_key: &[u8]) -> Result<String> {
-    Ok(VerifierKey::new(KeyName::parse(origin)?, SignatureType::Ed25519, public_key)?.to_string())
-}
-
-async fn list_logs(link: Link) -> Result<tonic::Response<v1::ListLogsResponse>, tonic::Status> {
-    link.logs_api().list_logs(v1::ListLogsRequest {}).await
-}
-
-pub(crate) async fn is_unconfirmed(connection: &Connection) -> Result<bool> {
-    Ok(connection.client.call(list_logs).await?.unconfirmed)
-}
-
 fn lost_entries(loss: &v1::Loss) -> String {
     match loss.lost() {
         lost if lost.is_empty() && loss.from_backup => format!("every entry after the backup, from {} on", lost.start),
@@ -110,58 +94,20 @@ fn lost_entries(loss: &v1::Loss) -> String {
     }
 }
 
-/// Calls every node and server of ended logs once, and returns the responses by endpoint.
-async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
-    let client = connection.with_short_timeout().client;
-    let mut links: Vec<_> = (0..=client.newest_log()).flat_map(|log| client.of_log(log).links().to_vec()).collect();
-    links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
-    links.dedup_by(|one, other| one.endpoint() == other.endpoint());
-    let within = client.retry().within;
-    let ask = |link: Link| async move {
-        Some((link.endpoint().to_owned(), tokio::time::timeout(within, list_logs(link)).await.ok()?.ok()?.into_inner()))
-    };
-    let mut answers: Vec<_> = links.into_iter().map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect();
-    answers.sort_by(|one, other| one.0.cmp(&other.0));
-    answers
-}
-
 async fn list(connection: &Connection) -> Result<CommandOutput> {
-    let all = match connection.client.learn_logs().await?.summaries() {
-        [] => connection.client.call(list_logs).await?.logs,
-        several => several.to_vec(),
-    };
-    let answers = list_logs_on_all_nodes(connection).await;
-    let described = all.iter().map(|log| {
-        // A lost machine that came back has the log, but not its end.
-        let is_it = |its: &v1::LogSummary| its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some();
-        let serving = answers.iter().filter(|(_, answer)| answer.logs.iter().any(is_it));
-        describe(log, &serving.map(|(endpoint, _)| endpoint.as_str()).collect::<Vec<_>>())
-    });
-    let (texts, json): (Vec<_>, Vec<_>) = described.collect::<Result<_>>()?;
-    let unconfirmed = answers.iter().any(|(_, answer)| answer.unconfirmed && answer.logs.len() == all.len());
-    let text = texts.join("\n") + if unconfirmed { UNCONFIRMED } else { "" } + "\n";
-    let answer = CommandOutput::new("proofline.logs/v1", json!({ "logs": json, "unconfirmed": unconfirmed }), text);
-    Ok(answer.with_unproven("this list is the word of the nodes; `proofline cluster trust-policy` verifies it"))
+    let list = views::cluster::logs::list(connection).await?.value;
+    let logs = list.logs.iter().map(log_facts).collect::<Vec<_>>().join("\n");
+    Ok(CommandOutput::new(format!("{logs}{}\n{}", if list.unconfirmed { UNCONFIRMED } else { "" }, not_proven(&list.not_proven)), list))
 }
 
-fn describe(log: &v1::LogSummary, served_by: &[&str]) -> Result<(String, Value)> {
-    let (number, key) = (logs::number(&log.origin), verifier_key(&log.origin, &log.log_public_key)?);
-    let mut lines = vec![("log", number.to_string()), ("origin", log.origin.clone()), ("verifier key", key.clone())];
-    let mut ended = Value::Null;
-    if let Some((end, order)) = log.end.as_ref().and_then(|end| Some((end, end.end_log()?))) {
-        let signers: Vec<_> = end.order.iter().flat_map(|order| &order.signatures).map(|by| by.operator_id.as_str()).collect();
-        let how = if order.loss.is_some() { "after the loss of a majority" } else { "as planned" };
-        lines.push(("ended", format!("{how}, with {} entries: {}", logs::within(end.size), order.reason)));
-        lines.push(("signed by", signers.join(", ")));
-        lines.extend(order.loss.as_ref().map(|loss| ("lost", lost_entries(loss))));
-        ended = json!({
-            "entries": logs::within(end.size).to_string(),
-            "reason": order.reason,
-            "signed_by": signers,
-            "after_loss": order.loss.is_some(),
-            "lost_entries": order.loss.map_or(0, |loss| loss.lost().end - loss.size).to_string(),
-        });
+fn log_facts(log: &LogSummary) -> String {
+    let mut rows = vec![("log", log.number.to_string()), ("origin", log.origin.clone()), ("verifier key", log.verifier_key.clone())];
+    if let Some(end) = &log.ended {
+        let how = if end.loss.is_some() { "after the loss of a majority" } else { "as planned" };
+        rows.push(("ended", format!("{how}, with {} entries: {}", end.entries, end.reason)));
+        rows.push(("signed by", end.signed_by.join(", ")));
+        rows.extend(end.loss.as_ref().map(|loss| ("lost", lost_entries(loss))));
     }
-    lines.push(("served by", if served_by.is_empty() { "NOBODY in this profile".to_owned() } else { served_by.join(" ") }));
-    Ok((facts(lines), json!({ "number": number, "origin": log.origin, "verifier_key": key, "ended": ended, "served_by": served_by })))
+    rows.push(("served by", if log.served_by.is_empty() { "NOBODY in this profile".to_owned() } else { log.served_by.join(" ") }));
+    facts(rows)
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use proofline_proto::v1;
-use serde_json::json;
+use proofline_views::{Connection, Decimal, report::admin::MembershipReport};
 
-use crate::{arguments::seconds, connection::Connection, output::CommandOutput};
+use crate::{arguments::seconds, output::CommandOutput};
 
 /// The node's limit: a day.
 const CATCH_UP_MAX_S: u32 = 86_400;
@@ -68,7 +68,7 @@ pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> 
     let change = v1::ChangeMembershipRequest { catch_up_within_s, ..change };
     // Leave time for the response after the node's own timeout.
     let within = within + RESPONSE_TIMEOUT;
-    let voters: Vec<String> = connection.client.change_membership(change, within).await?.iter().map(ToString::to_string).collect();
-    let text = format!("voters: {}\n", voters.join(", "));
-    Ok(CommandOutput::new("proofline.membership/v1", json!({ "voters": voters }), text))
+    let voters = connection.client.change_membership(change, within).await?;
+    let text = format!("voters: {}\n", voters.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+    Ok(CommandOutput::new(text, MembershipReport { voters: voters.into_iter().map(Decimal).collect() }))
 }

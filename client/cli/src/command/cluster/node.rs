@@ -3,11 +3,11 @@
 use anyhow::Result;
 use clap::Subcommand;
 use proofline_proto::v1::{self, command::Action};
+use proofline_views::Connection;
 
 use crate::{
     arguments::{PublicKeyArguments, SigningArguments},
     command::signing::submit,
-    connection::Connection,
     output::CommandOutput,
 };
 

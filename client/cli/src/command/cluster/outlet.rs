@@ -7,17 +7,13 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{Link, generate_key, generate_rsa_key, write_key, write_pem};
 use proofline_proto::v1::{self, command::Action, outlet::Kind};
-use serde_json::json;
+use proofline_views::{self as views, Connection, describe, report::admin::OutletKeyReport};
 
 use crate::{
     arguments::{SeverityName, SigningArguments},
     command::signing::submit,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, facts, table},
 };
-
-const PAGE_SIZE: u32 = 1_000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OutletCommand {
@@ -240,16 +236,7 @@ pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Con
             submit(Action::RegisterOutlet(v1::RegisterOutlet { outlet: Some(outlet) }), &signing, &connect()?).await
         }
         OutletCommand::List { tenant } => list(&tenant, &connect()?).await,
-        OutletCommand::Deliveries { outlet, containment, tenant } => {
-            let asked = v1::ListDeliveriesRequest {
-                tenant_id: tenant,
-                containment_id: containment.unwrap_or_default(),
-                outlet_id: outlet.unwrap_or_default(),
-                after_index: 0,
-                page_size: PAGE_SIZE,
-            };
-            deliveries(asked, &connect()?).await
-        }
+        OutletCommand::Deliveries { outlet, containment, tenant } => deliveries(&tenant, outlet.as_deref(), containment, &connect()?).await,
         OutletCommand::Resume(it) => {
             submit(Action::ResumeOutlet(v1::ResumeOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
         }
@@ -303,27 +290,17 @@ fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
         }
     };
     let shown = file.display().to_string();
-    let json = json!({ "file": shown, "key_id": id, "public_key": public_key });
-    Ok(CommandOutput::new(
-        "proofline.outlet-key/v1",
-        json,
-        facts([("file", shown.clone()), ("key id", id.to_owned()), ("public key", public_key.clone())]),
-    ))
-}
-
-pub(crate) async fn outlets(tenant: &str, connection: &Connection) -> Result<Vec<v1::OutletStatus>> {
-    let ask = |link: Link, after| {
-        let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id: after, page_size: PAGE_SIZE };
-        async move { link.control_api().list_outlets(request).await }
-    };
-    Ok(connection.all_pages(ask, |page| (page.outlets, page.next_after)).await?)
+    let text = facts([("file", shown.clone()), ("key id", id.to_owned()), ("public key", public_key.clone())]);
+    Ok(CommandOutput::new(text, OutletKeyReport { file: shown, key_id: id.to_owned(), public_key }))
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let found = outlets(tenant, connection).await?;
-    let json = found.iter().map(|it| form::to_json("OutletStatus", it)).collect::<Result<Vec<_>, _>>()?;
-    let mut text = table(["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"], found.iter().map(row));
-    for it in &found {
+    let list = views::outlet::list(tenant, connection).await?.value;
+    let mut text = table(
+        ["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"],
+        list.outlets.iter().map(|outlet| views::outlet::row(outlet)),
+    );
+    for it in &list.outlets {
         let id = it.outlet.as_ref().map_or("", |outlet| &outlet.outlet_id);
         for node in it.nodes.iter().filter(|node| !node.problem.is_empty()) {
             text += &proofline_verifier::escape(&format!("{id}: node {}: {}", node.node_id, node.problem));
@@ -338,57 +315,18 @@ async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
             text.push('\n');
         }
     }
-    Ok(CommandOutput::new("proofline.outlets/v1", json!({ "outlets": json }), text))
+    Ok(CommandOutput::new(text, list))
 }
 
-pub(crate) fn row(status: &v1::OutletStatus) -> [String; 7] {
-    let outlet = status.outlet.clone().unwrap_or_default();
-    let (kind, endpoint) = match &outlet.kind {
-        Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
-        Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
-        None => ("-", String::new()),
-    };
-    [
-        outlet.outlet_id,
-        outlet.tenant_id,
-        kind.to_owned(),
-        endpoint,
-        status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
-        status.pending.to_string(),
-        status
-            .last
-            .as_ref()
-            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
-    ]
-}
-
-async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connection) -> Result<CommandOutput> {
-    let (mut found, mut pending) = (Vec::new(), Vec::new());
-    loop {
-        let request = query.clone();
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.control_api().list_deliveries(request).await }
-        };
-        let page = connection.client.call(call).await?;
-        found.extend(page.deliveries);
-        pending.extend(page.pending);
-        if page.next_after == 0 {
-            break;
-        }
-        query.after_index = page.next_after;
-    }
-    let json = json!({
-        "deliveries": found.iter().map(|it| form::to_json("RecordedDelivery", it)).collect::<Result<Vec<_>, _>>()?,
-        "pending": pending.iter().map(|it| form::to_json("PendingDelivery", it)).collect::<Result<Vec<_>, _>>()?,
-    });
+async fn deliveries(tenant: &str, outlet: Option<&str>, containment: Option<u64>, connection: &Connection) -> Result<CommandOutput> {
+    let list = views::outlet::deliveries(tenant, outlet, containment, connection).await?.value;
     let headings = ["ENTRY", "OUTLET", "ABOUT", "RESULT", "STATUS", "ERROR", "ATTEMPTS", "AFTER"];
-    let mut text = table(headings, found.iter().map(delivery_row));
-    if !pending.is_empty() {
+    let mut text = table(headings, list.deliveries.iter().map(|recorded| delivery_row(recorded)));
+    if !list.pending.is_empty() {
         text += "waiting\n";
-        text += &table(["ENTRY", "ABOUT", "SINCE", "JTI"], pending.iter().map(pending_row));
+        text += &table(["ENTRY", "ABOUT", "SINCE", "JTI"], list.pending.iter().map(|pending| pending_row(pending)));
     }
-    Ok(CommandOutput::new("proofline.deliveries/v1", json, text))
+    Ok(CommandOutput::new(text, list))
 }
 
 fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {

@@ -9,15 +9,11 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{HeldError, PolicyOverTime};
 use proofline_verifier::{Checkpoint, Policy, TrustError, checkpoint_in};
-use serde_json::json;
+use proofline_views::{Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport};
 
 use super::genesis::write_new;
 use crate::{
-    command::{
-        evidence::checkpoint::{add_ended, ended_rows},
-        log::show::entries_in_words,
-    },
-    connection::Connection,
+    command::evidence::checkpoint::ended_rows,
     output::{CommandOutput, facts},
     progress,
 };
@@ -63,20 +59,24 @@ pub(super) async fn run(TrustPolicyArguments { out, older }: &TrustPolicyArgumen
         ("former sets", found.former().len().to_string()),
         ("not in it", left_out.join(" ")),
     ];
+    let ended = EndedLogs::new(&ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
     let note = "retired nodes count only for their own time. If an external witness is among those left out, add its lines by hand\n";
-    let mut json = json!({
-        "file": out.display().to_string(),
-        "size": checkpoint.size.to_string(),
-        "root": checkpoint.root.to_string(),
-        "nodes": nodes,
-        "left_out": left_out,
-        "vouched": vouched.to_string(),
-        "former_sets": found.former().len().to_string(),
-    });
-    add_ended(&mut json, &ended);
+
     let text = if left_out.is_empty() { text } else { text + note };
-    Ok(CommandOutput::new("proofline.policy/v1", json, text))
+    Ok(CommandOutput::new(
+        text,
+        PolicyReport {
+            file: out.display().to_string(),
+            size: checkpoint.size.into(),
+            root: checkpoint.root.to_string(),
+            nodes,
+            left_out,
+            vouched: vouched.into(),
+            former_sets: found.former().len().into(),
+            ended,
+        },
+    ))
 }
 
 fn read_note(path: &Path) -> Result<Vec<u8>> {

@@ -4,8 +4,9 @@ use anyhow::Result;
 use clap::Args;
 use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use proofline_proto::v1::{self, command::Action};
+use proofline_views::Connection;
 
-use crate::{arguments::SigningArguments, command::signing::submit, connection::Connection, exit::UsageError, output::CommandOutput};
+use crate::{arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

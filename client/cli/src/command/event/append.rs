@@ -10,17 +10,20 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, ValueEnum as _};
 use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
+use proofline_forms as form;
 use proofline_ledger::misformed;
 use proofline_proto::v1;
+use proofline_views::{
+    Connection, Proto, describe,
+    report::ingest::{AppendResult, IndexedReceipt},
+};
 use prost::Message as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::summary::AppendSummary;
 use crate::{
     arguments::{LaneArguments, VantageName},
-    command::event::summary::AppendSummary,
-    connection::Connection,
     exit::Exit,
-    form,
     json_values::JsonValues,
     lane::warn_of_loss,
     output::{CommandOutput, table},
@@ -66,7 +69,7 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
     let mut appending = AppendProgress { scope, ..AppendProgress::default() };
     let ended = appending.append_all(&arguments, &mut collector).await;
     warn_of_loss(&collector);
-    appending.take(&collector.take_untold())?;
+    appending.take(&collector.take_untold());
     // Report the committed events even if the rest could not be read or sent.
     let Err(error) = ended else {
         let answer = appending.answer();
@@ -186,9 +189,9 @@ struct AppendProgress {
     scope: CollectorScope,
     summary: AppendSummary,
     rows: Vec<[String; 4]>,
-    receipts: Vec<Value>,
+    receipts: Vec<IndexedReceipt>,
     /// Receipts of events that an earlier run left in the journal.
-    earlier: Vec<Value>,
+    earlier: Vec<IndexedReceipt>,
     /// The last line up to which all events are in the log.
     taken: u64,
     /// Lines of the call in flight.
@@ -227,7 +230,8 @@ impl AppendProgress {
         let appended = collector.append(some.into_iter().map(|(_, event)| event).collect()).await?;
         self.taken = last.unwrap_or(self.taken);
         self.in_flight.clear();
-        self.take(&appended)
+        self.take(&appended);
+        Ok(())
     }
 
     /// Describes up to which line events are in the log or in the journal.
@@ -256,17 +260,16 @@ impl AppendProgress {
         format!("{taken}; the next append sends those of the others that the journal has")
     }
 
-    fn take(&mut self, appended: &AppendReport) -> Result<()> {
+    fn take(&mut self, appended: &AppendReport) {
         self.summary.add(appended);
         for (told, receipts) in [(&mut self.earlier, &appended.earlier), (&mut self.receipts, &appended.receipts)] {
             for receipt in receipts {
                 for (event, index) in receipt.events.iter().zip(receipt.first_index..) {
-                    told.push(json!({ "index": index.to_string(), "receipt": form::to_json("EventReceipt", event)? }));
+                    told.push(IndexedReceipt { index: index.into(), receipt: Proto(event.clone()) });
                     self.rows.push(row(index, event));
                 }
             }
         }
-        Ok(())
     }
 
     /// A rejected event is recorded only as a rejection, so the output must point it out.
@@ -276,15 +279,15 @@ impl AppendProgress {
         let but = if rejected > 0 { format!(", {rejected} REJECTED: the log records the rejection, not the event") } else { String::new() };
         let waited = if self.summary.earlier > 0 { ", including events from the journal" } else { "" };
         text.push_str(&format!("\n{} appended{waited}, {} known before{but}\n", self.summary.appended, self.summary.known));
-        let json = json!({ "receipts": self.receipts, "earlier": self.earlier, "summary": self.summary.json() });
+        let result = AppendResult { receipts: self.receipts, earlier: self.earlier, summary: self.summary.counts() };
         let exit = if rejected > 0 { Exit::Failed } else { Exit::Done };
-        CommandOutput::new("proofline.append/v1", json, text).with_exit(exit)
+        CommandOutput::new(text, result).with_exit(exit)
     }
 }
 
 fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
     let (position, verdict) = match receipt.rejection() {
-        v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), crate::describe::verdict(receipt.verdict()).to_owned()),
+        v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), describe::verdict(receipt.verdict()).to_owned()),
         reason => {
             let reason = reason.as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
             ("-".to_owned(), format!("rejected: {reason}"))

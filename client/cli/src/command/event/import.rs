@@ -16,6 +16,7 @@ use anyhow::{Result, bail};
 use indicatif::ProgressBar;
 use proofline_client::{AppendError, Collector, SourceEvent};
 use proofline_traces::Pseudonyms;
+use proofline_views::Connection;
 
 use self::{
     arguments::{ImportArguments, ImportCommand, SubjectMode},
@@ -23,7 +24,6 @@ use self::{
     report::ImportReport,
 };
 use crate::{
-    connection::Connection,
     exit::Exit,
     lane::warn_of_loss,
     otlp::content::{PayloadStore, pseudonyms},

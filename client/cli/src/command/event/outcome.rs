@@ -6,9 +6,10 @@ use anyhow::{Error, Result};
 use clap::{Args, ValueEnum};
 use proofline_client::{Collector, JournalError, ProposeError};
 use proofline_proto::v1::{self, OutcomeStatus};
-use serde_json::json;
+use proofline_views::{Connection, report::ingest::OutcomeReport};
 
-use crate::{arguments::CollectorArguments, command::event::propose::PermitName, connection::Connection, output::CommandOutput};
+use super::propose::PermitName;
+use crate::{arguments::CollectorArguments, output::CommandOutput};
 
 const OUTCOME_HELP: &str = "\
 Example:
@@ -69,7 +70,7 @@ pub(super) async fn run(arguments: OutcomeArguments, connection: &Connection) ->
     }
     collector.close().await?;
     let text = format!("reported {}\n", OutcomeStatus::from(status).as_str_name().trim_start_matches("OUTCOME_STATUS_"));
-    Ok(CommandOutput::new("proofline.outcome/v1", json!({ "permit": permit.to_string() }), text))
+    Ok(CommandOutput::new(text, OutcomeReport { permit: permit.to_string() }))
 }
 
 fn is_in_use(error: &Error) -> bool {

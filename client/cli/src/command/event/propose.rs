@@ -15,19 +15,17 @@ use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, Propo
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
 use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms};
-use serde_json::{Value, json};
+use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
+use serde_json::Value;
 use tokio::process::Command;
 
 use crate::{
     arguments::{CollectorArguments, ToolMapArguments, VantageName, seconds},
-    connection::Connection,
     exit::Exit,
-    form,
     identity::NamedKey,
     output::{CommandOutput, facts},
 };
 
-const SCHEMA: &str = "proofline.propose/v1";
 /// Timeout for flushing the journal at exit; the next command sends the rest.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -121,7 +119,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     let proposal = proposal(&arguments, own)?;
     let proposer = arguments.of.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
-        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)?),
+        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
         Ok(other) => not_allowed(other),
         Err(error) => Err(no_verdict(error)),
@@ -202,7 +200,7 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
     };
     report(permit, outcome_of(status, began.elapsed())).await;
     let code = status.code().or_else(|| Some(128 + status.signal()?)).and_then(|code| u8::try_from(code).ok());
-    Ok(CommandOutput::new(SCHEMA, Value::Null, String::new()).with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
+    Ok(CommandOutput::printed().with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
 }
 
 fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
@@ -222,20 +220,17 @@ async fn report(permit: Permit, outcome: v1::ActionOutcome) {
 }
 
 /// Prints the permit with which another process reports the outcome.
-fn permitted(permit: &Permit) -> Result<CommandOutput> {
+fn permitted(permit: &Permit) -> CommandOutput {
     let decided = permit.decided();
     let name = PermitName { lane: decided.lane, event_id: decided.event_id.clone() }.to_string();
-    let mut json = json_of_decided("allow", decided)?;
-    if let Some(object) = json.as_object_mut() {
-        object.insert("permit".to_owned(), Value::from(name.as_str()));
-    }
+
     let text = facts([
         ("verdict", "ALLOW".to_owned()),
         ("entry", decided.index.to_string()),
         ("permit", name.clone()),
         ("afterwards", format!("proofline event outcome {name} succeeded (or failed)")),
     ]);
-    Ok(CommandOutput::new(SCHEMA, json, text))
+    CommandOutput::new(text, ProposalReport { permit: Some(name), ..proposal_report("allow", decided) })
 }
 
 /// Explains why nothing runs, and what to do next.
@@ -270,17 +265,7 @@ fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
             ("rejected", of, Exit::Failed, said)
         }
     };
-    Ok(CommandOutput::new(SCHEMA, json_of_decided(word, &decided)?, String::new()).with_error(anyhow!(said)).with_exit(exit))
-}
-
-fn json_of_decided(word: &str, decided: &ProposalDecision) -> Result<Value> {
-    Ok(json!({
-        "go": word == "allow",
-        "verdict": word,
-        "index": decided.index.to_string(),
-        "event_id": hex::encode(&decided.event_id),
-        "receipt": form::to_json("EventReceipt", &decided.receipt)?,
-    }))
+    Ok(CommandOutput::new(String::new(), proposal_report(word, &decided)).with_error(anyhow!(said)).with_exit(exit))
 }
 
 /// Names the rules and containments that caused the verdict.
@@ -305,4 +290,15 @@ fn no_verdict(error: ProposeError) -> Error {
         error => Error::from(error),
     };
     error.context("no verdict, and nothing was run")
+}
+
+fn proposal_report(verdict: &'static str, decision: &ProposalDecision) -> ProposalReport {
+    ProposalReport {
+        go: verdict == "allow",
+        verdict,
+        index: decision.index.into(),
+        event_id: hex::encode(&decision.event_id),
+        receipt: Proto(decision.receipt.clone()),
+        permit: None,
+    }
 }

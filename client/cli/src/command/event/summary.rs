@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use proofline_client::AppendReport;
 use proofline_proto::v1;
-use serde_json::{Value, json};
-
-use crate::describe;
+use proofline_views::{Decimal, describe, report::ingest::AppendCounts};
 
 /// Counts over receipts.
 #[derive(Debug, Default)]
@@ -83,27 +81,28 @@ impl AppendSummary {
         rows
     }
 
-    pub(crate) fn json(&self) -> Value {
-        let counts =
-            |of: Vec<(&str, u64)>| -> Value { of.into_iter().map(|(name, count)| (name.to_owned(), json!(count.to_string()))).collect() };
-        json!({
-            "appended": self.appended.to_string(),
-            "known": self.known.to_string(),
-            "rejected": self.rejected().to_string(),
-            "batches": self.batches.to_string(),
-            "earlier_batches": self.earlier.to_string(),
-            "first_index": self.first.map(|it| it.to_string()),
-            "last_index": self.last.map(|it| it.to_string()),
-            "verdicts": counts(self.verdicts.iter().map(|(name, count)| (*name, *count)).collect()),
-            "findings": counts(self.findings.iter().map(|(name, count)| (name.as_str(), *count)).collect()),
-            "rejections": counts(self.rejections.iter().map(|(name, count)| (name.as_str(), *count)).collect()),
-            "malformed": counts(self.malformed.iter().map(|(field, count)| (field.as_str(), *count)).collect()),
-        })
-    }
-
     /// Counts the rejected events. Each is recorded as a rejection, outside any session.
     pub(crate) fn rejected(&self) -> u64 {
         self.rejections.values().sum()
+    }
+
+    pub(crate) fn counts(&self) -> AppendCounts {
+        fn decimals(counts: &BTreeMap<impl ToString, u64>) -> BTreeMap<String, Decimal> {
+            counts.iter().map(|(name, count)| (name.to_string(), Decimal(*count))).collect()
+        }
+        AppendCounts {
+            appended: self.appended.into(),
+            known: self.known.into(),
+            rejected: self.rejected().into(),
+            batches: self.batches.into(),
+            earlier_batches: self.earlier.into(),
+            first_index: self.first.map(Decimal),
+            last_index: self.last.map(Decimal),
+            verdicts: decimals(&self.verdicts),
+            findings: decimals(&self.findings),
+            rejections: decimals(&self.rejections),
+            malformed: decimals(&self.malformed),
+        }
     }
 }
 
@@ -127,8 +126,7 @@ mod tests {
         assert_eq!((count("events appended"), count("events rejected"), count("events known before")), (Some("1"), Some("2"), Some("4")));
         assert_eq!(count("rejected: tenant_out_of_scope"), Some("2"));
         assert_eq!(count("entries"), Some("7 to 9"), "each has an entry");
-        let json = summary.json();
-        assert_eq!((&json["appended"], &json["rejected"]), (&json!("1"), &json!("2")));
+        assert_eq!((summary.counts().appended, summary.counts().rejected), (Decimal(1), Decimal(2)));
     }
 
     #[test]

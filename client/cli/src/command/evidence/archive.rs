@@ -6,15 +6,16 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use proofline_client::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint};
-use serde_json::json;
-
-use super::{
-    checkpoint::{add_ended, ended_rows},
-    verify,
+use proofline_views::{
+    Connection,
+    checkpoint::EndedLogs,
+    connection::CheckedCheckpoint,
+    report::evidence::{ArchiveResult, ArchiveVerification},
 };
+
+use super::{checkpoint::ended_rows, verify};
 use crate::{
     arguments::GlobalOptions,
-    connection::{CheckedCheckpoint, Connection},
     exit::Exit,
     output::{CommandOutput, facts},
     progress,
@@ -93,17 +94,18 @@ pub(super) async fn export(arguments: &ArchiveArguments, connection: &Connection
         ("kept", archived.kept.to_string()),
         ("not in it", NOT_IN_IT.to_owned()),
     ];
+    let ended = EndedLogs::new(&ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
-    let mut json = json!({
-        "directory": directory,
-        "origin": checkpoint.origin.as_str(),
-        "entries": entries.to_string(),
-        "root": checkpoint.root.to_string(),
-        "fetched": archived.fetched.to_string(),
-        "kept": archived.kept.to_string(),
-    });
-    add_ended(&mut json, &ended);
-    Ok(CommandOutput::new("proofline.archive/v1", json, text))
+    let result = ArchiveResult {
+        directory,
+        origin: checkpoint.origin.to_string(),
+        entries: entries.into(),
+        root: checkpoint.root.to_string(),
+        fetched: archived.fetched.into(),
+        kept: archived.kept.into(),
+        ended,
+    };
+    Ok(CommandOutput::new(text, result))
 }
 
 async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<ArchiveReport> {
@@ -210,15 +212,16 @@ pub(crate) fn check(arguments: &ArchiveCheckArguments, global: &GlobalOptions) -
         ("root", checkpoint.root.to_string()),
         ("cosigned by", checkpoint.cosigners.len().to_string()),
     ];
+    let ended = EndedLogs::new(&ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
-    let mut json = json!({
-        "exit_code": exit.number(),
-        "verdict": verdict,
-        "file": file,
-        "origin": checkpoint.origin.as_str(),
-        "entries": entries.to_string(),
-        "root": checkpoint.root.to_string(),
-    });
-    add_ended(&mut json, &ended);
-    Ok(CommandOutput::new("proofline.archive-check/v1", json, text).with_exit(exit))
+    let result = ArchiveVerification {
+        exit_code: exit.number(),
+        verdict,
+        file,
+        origin: checkpoint.origin.to_string(),
+        entries: entries.into(),
+        root: checkpoint.root.to_string(),
+        ended,
+    };
+    Ok(CommandOutput::new(text, result).with_exit(exit))
 }

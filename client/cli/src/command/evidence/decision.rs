@@ -12,14 +12,12 @@ use proofline_client::{IfExists, Link, write_file};
 use proofline_ledger::RuleSet;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, Integrity, Policy, TlogProof, verify_tlog_proof};
+use proofline_views::{self as views, Connection, describe, report::evidence::DecisionCheck};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
+use super::verify::exit_of;
 use crate::{
-    command::evidence::verify::exit_of,
-    connection::Connection,
-    describe,
     exit::Exit,
     output::{CommandOutput, facts as rows},
 };
@@ -80,22 +78,17 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Comma
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
     write_file(out, text.as_bytes(), IfExists::Replaced).with_context(|| out.display().to_string())?;
-    let answer = reevaluate(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
-    Ok(CommandOutput {
-        text: format!("{}: entry {index}, its facts, and the rules that were in force\n{}", out.display(), answer.text),
-        ..answer
-    })
+    let mut answer = reevaluate(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
+    answer.text.insert_str(0, &format!("{}: entry {index}, its facts, and the rules that were in force\n", out.display()));
+    Ok(answer)
 }
 
 /// Returns the rules that were in force when an entry was made.
 async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
-    let ask = |activated_index: u64| {
-        connection.client.call(move |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await })
-    };
-    let newest = ask(0).await?;
-    let then = newest.activations.iter().find(|it| it.activated_index < index);
+    let newest = views::rules::activated(None, connection).await?;
+    let then = newest.activations.iter().find(|it| it.activated_index.0 < index);
     match then {
-        Some(then) => Ok(ask(then.activated_index).await?.rules),
+        Some(then) => Ok(views::rules::activated(Some(then.activated_index.0), connection).await?.value.rules),
         None => bail!("no rules were in force at entry {index}"),
     }
 }
@@ -122,7 +115,7 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     let report = verify_tlog_proof(form.proof.as_bytes(), policy, None);
     if report.integrity() != Integrity::Verified {
         let text = format!("the proof of the entry does not verify\n{report}");
-        return Ok(CommandOutput::new(SCHEMA, json!({ "integrity": "not verified" }), text).with_exit(exit_of(report.integrity())));
+        return Ok(CommandOutput::new(text, DecisionCheck::Unverified { integrity: "not verified" }).with_exit(exit_of(report.integrity())));
     }
     let compared = compare(form)?;
     let exit = if compared.mistakes.is_empty() { Exit::Done } else { Exit::ProvenWrong };
@@ -136,11 +129,16 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     ]);
     text.push_str(if compared.mistakes.is_empty() { "the decision follows from its facts and rules\n" } else { "PROVEN WRONG\n" });
     compared.mistakes.iter().for_each(|mistake| text.push_str(&format!("  {mistake}\n")));
-    let json = json!({
-        "index": compared.index.to_string(), "integrity": "verified", "verdict": describe::verdict(compared.verdict),
-        "recorded": compared.recorded, "again": compared.again, "mistakes": compared.mistakes,
-    });
-    Ok(CommandOutput::new(SCHEMA, json, text).with_exit(exit))
+    let DecisionComparison { index, verdict, recorded, again, mistakes } = compared;
+    let check = DecisionCheck::Compared {
+        index: index.into(),
+        integrity: "verified",
+        verdict: describe::verdict(verdict),
+        recorded,
+        again,
+        mistakes,
+    };
+    Ok(CommandOutput::new(text, check).with_exit(exit))
 }
 
 fn compare(form: &DecisionFile) -> Result<DecisionComparison> {

@@ -11,15 +11,19 @@ use clap::Args;
 use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, IncludePayloads, write_file};
 use proofline_proto::v1;
 use proofline_verifier::{
-    AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Policy, Report, TreeSize, verify_evidence,
+    AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Integrity, Policy, Report, TreeSize,
+    verify_evidence,
 };
-use serde_json::json;
+use proofline_views::{
+    Connection,
+    lineage::QuerySummary,
+    report::evidence::{EvidenceExport, FileVerification},
+};
 
 use super::prove::{HeldComparison, check_free, compared};
 use crate::{
     arguments::{KeyArguments, ScopeArguments},
-    command::{lineage, query, suggestion},
-    connection::Connection,
+    command::{query, query_result, suggestion},
     exit::{Exit, NotFoundError},
     output::CommandOutput,
     progress,
@@ -71,13 +75,36 @@ pub(crate) async fn run(arguments: EvidenceArguments, connection: &Connection) -
         None if arguments.window => query::of_window(&arguments.reach),
         None => query::of_keys(&arguments.keys, &arguments.reach)?,
     };
+    let EvidenceArguments { reach, out, payloads, force, empty_is_fine, consistent_with, .. } = arguments;
+    let options = ExportOptions { purpose: reach.purpose, out, payloads, force, empty_is_fine, consistent_with };
+    Ok(export(question, control, options, connection).await?.0)
+}
+
+/// The options of an export, apart from its query. The fields mean what the arguments of the same names do.
+#[derive(Default)]
+pub(crate) struct ExportOptions {
+    pub(crate) purpose: String,
+    pub(crate) out: PathBuf,
+    pub(crate) payloads: bool,
+    pub(crate) force: bool,
+    pub(crate) empty_is_fine: bool,
+    pub(crate) consistent_with: Option<PathBuf>,
+}
+
+/// Writes the result of a query to a file, and verifies it. Also returns the file's integrity, which an incomplete result may still have.
+pub(crate) async fn export(
+    question: v1::LineageQuestion,
+    control: Option<Control>,
+    arguments: ExportOptions,
+    connection: &Connection,
+) -> Result<(CommandOutput, Integrity)> {
     let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
     let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
     let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
     if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
         connection.compare_newest(&checkpoint).await?;
-        return Err(nothing(&question, control.as_ref(), &arguments.reach.purpose, connection).await?.into());
+        return Err(nothing(&question, control.as_ref(), &arguments.purpose, connection).await?.into());
     }
     write_file(&order.out, &bytes, order.existing).with_context(|| order.out.display().to_string())?;
     // A file that does not verify is evidence against the ledger, so it is kept.
@@ -93,33 +120,36 @@ pub(crate) async fn run(arguments: EvidenceArguments, connection: &Connection) -
     // An empty result for a control does not suggest a misspelled key.
     let note = match &control {
         Some(control) => format!("{speaking} of the {} entries are evidence for {}: {}\n", summary.entries, control.id, control.shows),
-        None => lineage::nothing_found(&summary).to_owned(),
+        None => query_result::nothing_found(&summary).to_owned(),
     };
     let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
-    let json = json!({
-        "file": name,
-        "bytes": bytes.len().to_string(),
-        "asked": order.asked,
-        "summary": lineage::summary_json(&summary),
-        "report": checked.to_json(),
-        "held": held.in_json(),
-        "speaking": control.map(|_| speaking.to_string()),
-    });
-    let answer = held.end(CommandOutput::new("proofline.evidence/v1", json, text), &checked);
-    Ok(match undecided {
+    let (query, summary) = (order.asked, QuerySummary::from(&summary));
+    let (exit, control_entries) = (query_result::exit_of(summary.completeness), control.map(|_| speaking.into()));
+    let export = EvidenceExport {
+        file: name,
+        bytes: bytes.len().into(),
+        query,
+        summary,
+        report: FileVerification::of(&checked)?,
+        held: held.status(),
+        control_entries,
+    };
+    let answer = held.end(CommandOutput::new(text, export), &checked);
+    let output = match undecided {
         Some(error) => answer.with_error(error),
-        None if answer.exit == Exit::Done => answer.with_exit(lineage::exit_of(&summary.extent)),
+        None if answer.exit == Exit::Done => answer.with_exit(exit),
         None => answer,
-    })
+    };
+    Ok((output, checked.report.integrity()))
 }
 
-fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
+fn order(arguments: &ExportOptions, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
     Ok(EvidenceRequest {
         asked,
         request: v1::TraceLineageRequest {
             question: Some(question.clone()),
             kind: v1::AccessKind::EvidenceExport.into(),
-            purpose: arguments.reach.purpose.clone(),
+            purpose: arguments.purpose.clone(),
             page_entries: PAGE_ENTRIES,
         },
         exported_unix_ns: u64::try_from(jiff::Timestamp::now().as_nanosecond())?,

@@ -7,15 +7,14 @@ use clap::Args;
 use proofline_client::{Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file};
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt};
-use prost::Message as _;
-use serde_json::json;
-
-use crate::{
-    command::{evidence::verify::exit_of, suggestion},
-    connection::Connection,
-    exit::Exit,
-    output::CommandOutput,
+use proofline_views::{
+    Connection,
+    report::evidence::{FileVerification, HeldStatus, ProofExport},
 };
+use prost::Message as _;
+
+use super::verify::exit_of;
+use crate::{command::suggestion, exit::Exit, output::CommandOutput};
 
 const ROWS_MAX: u32 = 1_000;
 
@@ -71,15 +70,35 @@ pub(crate) async fn run(arguments: ProveArguments, connection: &Connection) -> R
         return receipt(EntryIndex(index), &arguments.out, existing, connection).await;
     }
     check_free([&*arguments.out], existing)?;
-    let ProofFile { file, checkpoint } = fetch(&arguments, connection).await?;
+    write(fetch(&arguments, connection).await?, &arguments.out, existing, connection).await
+}
+
+/// Writes the proof of one entry to a new file.
+pub(crate) async fn entry(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
+    write(fetch_of_entry(index, &connection.client).await?, out, IfExists::Kept, connection).await
+}
+
+async fn write(
+    ProofFile { file, checkpoint }: ProofFile,
+    out: &Path,
+    existing: IfExists,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     // A file that does not verify is evidence against the ledger, so it is written anyway.
-    let name = arguments.out.display().to_string();
+    let name = out.display().to_string();
     let checked = FileReport { file: name.clone(), report: verify(&file, &connection.policy_for(&checkpoint).await?, None) };
     let held = compared(&checked, connection.compare(&checkpoint)).await?;
-    write_file(&arguments.out, &file, existing).with_context(|| arguments.out.display().to_string())?;
+    write_file(out, &file, existing).with_context(|| out.display().to_string())?;
     let text = format!("{name}: {} bytes\n{}", file.len(), checked.report);
-    let json = json!({ "file": name, "bytes": file.len().to_string(), "report": checked.to_json(), "held": held.in_json() });
-    Ok(held.end(CommandOutput::new("proofline.prove/v1", json, text), &checked))
+    let export = ProofExport {
+        file: name,
+        bytes: file.len().into(),
+        entry: None,
+        checkpoint: None,
+        report: FileVerification::of(&checked)?,
+        held: held.status(),
+    };
+    Ok(held.end(CommandOutput::new(text, export), &checked))
 }
 
 /// The result of comparing a checkpoint with the held one.
@@ -93,11 +112,11 @@ pub(crate) enum HeldComparison {
 }
 
 impl HeldComparison {
-    pub(crate) fn in_json(&self) -> &'static str {
+    pub(crate) fn status(&self) -> HeldStatus {
         match self {
-            Self::Same => "same log",
-            Self::Contradicted(_) => "contradicted",
-            Self::NotCompared => "not compared",
+            Self::Same => HeldStatus::SameLog,
+            Self::Contradicted(_) => HeldStatus::Contradicted,
+            Self::NotCompared => HeldStatus::NotCompared,
         }
     }
 
@@ -148,15 +167,15 @@ async fn receipt(index: EntryIndex, out: &Path, existing: IfExists, connection: 
     }
     let text =
         format!("{}\n{}\n{}: {} bytes\n{}", entry.display(), checkpoint.display(), checked.file, fetched.receipt.len(), checked.report);
-    let json = json!({
-        "file": checked.file,
-        "bytes": fetched.receipt.len().to_string(),
-        "entry": entry.display().to_string(),
-        "checkpoint": checkpoint.display().to_string(),
-        "report": checked.to_json(),
-        "held": held.in_json(),
-    });
-    Ok(held.end(CommandOutput::new("proofline.prove/v1", json, text), &checked))
+    let export = ProofExport {
+        file: checked.file.clone(),
+        bytes: fetched.receipt.len().into(),
+        entry: Some(entry.display().to_string()),
+        checkpoint: Some(checkpoint.display().to_string()),
+        report: FileVerification::of(&checked)?,
+        held: held.status(),
+    };
+    Ok(held.end(CommandOutput::new(text, export), &checked))
 }
 
 /// A file, and the checkpoint in it.
@@ -176,8 +195,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
         return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
     }
     if let Some(index) = arguments.index {
-        let proof = client.tlog_proof(EntryIndex(index)).await?;
-        return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() });
+        return fetch_of_entry(index, client).await;
     }
     let tenant_id = arguments.tenant.clone().context("--session needs --tenant")?;
     let session_id = arguments.session.clone().context("give --index, --receipt or --session")?;
@@ -198,4 +216,9 @@ async fn fetch_of_session(session: &SessionName, position: Option<SessionPositio
             ProofFile { file: evidence.encode_to_vec(), checkpoint: evidence.checkpoint }
         }
     })
+}
+
+async fn fetch_of_entry(index: u64, client: &Client) -> Result<ProofFile> {
+    let proof = client.tlog_proof(EntryIndex(index)).await?;
+    Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() })
 }

@@ -15,16 +15,15 @@ use proofline_proto::{logs, v1};
 use proofline_verifier::{
     Checkpoint, EndedLog, EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize, parse_path, verify_consistency,
 };
-use serde_json::json;
+use proofline_views::{
+    Connection,
+    checkpoint::EndedLogs,
+    report::evidence::{CheckpointHead, ReplayReport},
+};
 
+use super::{archive, checkpoint::ended_rows, verify};
 use crate::{
     arguments::GlobalOptions,
-    command::evidence::{
-        archive,
-        checkpoint::{add_ended, ended_rows},
-        verify,
-    },
-    connection::Connection,
     exit::Exit,
     output::{CommandOutput, facts},
     progress,
@@ -207,16 +206,17 @@ fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> Comman
         ("state digest", state_digest.clone()),
         ("first divergence", divergence.clone().unwrap_or_else(|| "none".to_owned())),
     ];
-    let text = facts([rows.to_vec(), ended_rows(&run.ended)].concat());
-    let mut json = json!({
-        "exit_code": exit.number(),
-        "entries": entries.to_string(),
-        "read_root": run.tree.root().to_string(),
-        "derived_root": log_root,
-        "state_digest": state_digest,
-        "checkpoint": { "size": checkpoint.size.to_string(), "root": checkpoint.root.to_string() },
-        "divergence": divergence,
-    });
-    add_ended(&mut json, &run.ended);
-    CommandOutput::new("proofline.replay/v1", json, text).with_exit(exit)
+    let ended = EndedLogs::new(&run.ended);
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let report = ReplayReport {
+        exit_code: exit.number(),
+        entries: entries.into(),
+        read_root: run.tree.root().to_string(),
+        derived_root: log_root,
+        state_digest,
+        checkpoint: CheckpointHead { size: checkpoint.size.into(), root: checkpoint.root.to_string() },
+        divergence,
+        ended,
+    };
+    CommandOutput::new(text, report).with_exit(exit)
 }

@@ -9,13 +9,11 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::Profile;
-use proofline_verifier::{
-    ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, VERIFY_SCHEMA, verify, verify_cose_receipt,
-};
+use proofline_verifier::{ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, verify, verify_cose_receipt};
+use proofline_views::{self as views, report::evidence::Verification};
 
 use crate::{
     arguments::GlobalOptions,
-    connection::held_beside,
     exit::{Exit, UsageError},
     output::CommandOutput,
 };
@@ -58,16 +56,16 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
         reports.add(file.to_string_lossy().into_owned(), report);
     }
     let exit = exit_of(reports.integrity());
-    Ok(CommandOutput::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).with_exit(exit))
+    Ok(CommandOutput::new(reports.to_string(), Verification::of(&reports)?).with_exit(exit))
 }
 
 /// Reads the given trust policy, else the profile's with the planned log changes followed under that profile.
 pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Policy> {
     let path = policy_path(given, global)?;
     let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
-    crate::connection::warn_of(&policy);
+    policy.warnings().for_each(|warning| anstream::eprintln!("warning: {warning}"));
     match (given, &global.profile) {
-        (None, Some(profile)) => Ok(held_beside(profile, global).remembered(&policy)?),
+        (None, Some(profile)) => Ok(views::connection::held_beside(profile, global.held.clone()).remembered(&policy)?),
         _ => Ok(policy),
     }
 }

@@ -1,8 +1,7 @@
 //! Entries as CSV. Cells that a spreadsheet would run as a formula get a leading apostrophe.
 
 use proofline_verifier::{AnswerEntry, escape};
-
-use crate::describe::DecodedEntry;
+use proofline_views::entry::DecodedEntry;
 
 const COLUMNS: [&str; 8] = ["index", "committed", "kind", "session", "what", "actor", "decision", "leaf"];
 

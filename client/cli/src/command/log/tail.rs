@@ -8,15 +8,13 @@ use anyhow::Result;
 use proofline_client::{EntryReader, ReadMode};
 use proofline_proto::logs;
 use proofline_verifier::{EntryIndex, escape};
-use serde_json::Value;
+use proofline_views::{Connection, entry::DecodedEntry, rules::RuleDescriptions};
 
 use self::arguments::TailArguments;
 use crate::{
     arguments::OutputFormat,
-    command::{findings::RuleDescriptions, lineage},
-    connection::Connection,
-    describe::{DecodedEntry, ENTRY_SCHEMA},
-    output::{CommandOutput, JsonLayout, print_json, print_text},
+    command::lineage,
+    output::{CommandOutput, print_json, print_text},
 };
 
 /// Entries before the end that are shown by default.
@@ -58,7 +56,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
             shown += 1;
             match format {
                 OutputFormat::Table => print_text(&line(&entry, &words))?,
-                OutputFormat::Json => print_json(ENTRY_SCHEMA, &entry.json()?, JsonLayout::Line)?,
+                OutputFormat::Json => print_json(&entry)?,
             }
         }
     }
@@ -73,12 +71,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
 /// Formats an entry in one line, with the description of its most severe finding.
 fn line(entry: &DecodedEntry, words: &RuleDescriptions) -> String {
     let means = entry.most_severe_finding().map(|finding| words.of(&finding.rule_id)).filter(|means| !means.is_empty());
-    format!("{}{}", entry.line(), means.map(|means| format!(": {}", escape(means))).unwrap_or_default())
-}
-
-impl CommandOutput {
-    /// Everything was printed already.
-    pub(crate) fn printed() -> Self {
-        Self::new("", Value::Null, String::new())
-    }
+    let parts = [entry.time(), entry.kind().to_owned(), entry.session_position(), entry.what(), entry.actor(), entry.decision()];
+    let shown: Vec<_> = parts.iter().filter(|part| !part.is_empty()).map(|part| escape(part)).collect();
+    format!("{:>8}  {}{}", entry.index(), shown.join("  "), means.map(|means| format!(": {}", escape(means))).unwrap_or_default())
 }

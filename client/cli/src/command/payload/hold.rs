@@ -2,19 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
-use serde_json::json;
+use proofline_views::{self as views, Connection, Listing, describe};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, table},
 };
-
-const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
@@ -105,20 +100,11 @@ pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result
 }
 
 pub(crate) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
-    let ask = |link: Link, after_id| {
-        let request = v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
-        async move { link.control_api().list_holds(request).await }
-    };
-    let found = connection.all_pages(ask, |page| (page.holds, page.next_after)).await?;
-    let json = found.iter().map(|it| form::to_json("HoldSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    let rows = found.into_iter().map(|it| {
+    let list = views::retention::holds(tenant, Listing::all_if(released), connection).await?.value;
+    let rows = list.holds.iter().map(|it| {
         let state = if it.released_by_index == 0 { "in force".to_owned() } else { format!("released by entry {}", it.released_by_index) };
         let target = it.target.as_ref().map_or_else(String::new, describe::target);
-        [it.hold_id.to_string(), target, it.matter, it.authority, it.placed_index.to_string(), state]
+        [it.hold_id.to_string(), target, it.matter.clone(), it.authority.clone(), it.placed_index.to_string(), state]
     });
-    Ok(CommandOutput::new(
-        "proofline.holds/v1",
-        json!({ "holds": json }),
-        table(["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"], rows),
-    ))
+    Ok(CommandOutput::new(table(["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"], rows), list))
 }

@@ -3,12 +3,11 @@
 use anyhow::Result;
 use clap::Subcommand;
 use proofline_proto::v1::{self, command::Action};
+use proofline_views::{self as views, Connection, describe};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    connection::Connection,
-    describe, form,
     output::{CommandOutput, facts, table},
 };
 
@@ -49,7 +48,7 @@ pub(super) async fn run(command: RetentionCommand, connection: &Connection) -> R
 }
 
 async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let report = connection.client.retention(tenant).await?;
+    let report = views::retention::retention(tenant, connection).await?.value;
     let setting = match report.days {
         0 => "none: nothing is deleted by age".to_owned(),
         days => format!("{days} days, set by entry {}", report.set_by_index),
@@ -70,5 +69,5 @@ async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
         [hold.hold_id.to_string(), target, hold.matter.clone(), hold.authority.clone()]
     });
     text += &table(["HOLD", "ON", "MATTER", "AUTHORITY"], rows);
-    Ok(CommandOutput::new("proofline.retention/v1", form::to_json("RetentionReport", &report)?, text))
+    Ok(CommandOutput::new(text, report))
 }

@@ -1,14 +1,13 @@
 //! Loads rules from files and shipped packs.
 
 use std::{
-    fmt::Write as _,
     fs,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, bail};
-use proofline_ledger::{RuleProblem, RuleSet};
-use proofline_verifier::escape;
+use proofline_ledger::RuleSet;
+use proofline_views::rules::format_problems;
 
 /// The shipped packs, by name.
 const PACKS: [(&str, &str); 3] = [
@@ -31,7 +30,9 @@ pub(super) fn read(given: &Path) -> Result<String> {
 /// Combines all given rules into one set. The error lists every problem with its position.
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     let texts = given.iter().map(|it| read(it)).collect::<Result<Vec<_>>>()?;
-    let parse = |name: &Path, text: &str| RuleSet::parse(text).map_err(|problems| anyhow::anyhow!("{}", format_problems(name, &problems)));
+    let parse = |name: &Path, text: &str| {
+        RuleSet::parse(text).map_err(|problems| anyhow::anyhow!("{}", format_problems(&name.to_string_lossy(), &problems)))
+    };
     match (given, texts.as_slice()) {
         ([file], [text]) => parse(file, text),
         _ => {
@@ -42,15 +43,6 @@ pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
             parse(Path::new("all of them together"), &texts.join("\n"))
         }
     }
-}
-
-pub(crate) fn format_problems(file: &Path, problems: &[RuleProblem]) -> String {
-    let mut said = String::new();
-    for problem in problems {
-        // Writing to a string does not fail.
-        let _ = writeln!(said, "{}:{}", file.display(), escape(&problem.to_string()));
-    }
-    said.trim_end().to_owned()
 }
 
 #[cfg(test)]

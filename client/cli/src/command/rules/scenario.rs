@@ -4,13 +4,18 @@ use std::{collections::BTreeSet, fs, path::PathBuf, str::FromStr as _};
 
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
+use proofline_forms as form;
 use proofline_ledger::{Rehearsal, UnixNanos};
 use proofline_proto::v1;
 use proofline_verifier::escape;
+use proofline_views::{
+    describe,
+    report::rules::{RuleTest, ScenarioResult},
+};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use crate::{describe, exit::Exit, form, output::CommandOutput};
+use crate::{exit::Exit, output::CommandOutput};
 
 /// Default start time of a scenario: a Monday, at noon.
 const NOON: &str = "2026-03-02T12:00:00Z";
@@ -47,12 +52,6 @@ enum ScenarioFile {
     One(Scenario),
 }
 
-/// The result of one scenario.
-struct ScenarioResult {
-    name: String,
-    mistakes: Vec<String>,
-}
-
 pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
     let mut played = Vec::new();
     for path in files {
@@ -68,21 +67,21 @@ pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
             played.push(ScenarioResult { name, mistakes });
         }
     }
-    Ok(answer(&played))
+    Ok(answer(played))
 }
 
-fn answer(played: &[ScenarioResult]) -> CommandOutput {
+fn answer(played: Vec<ScenarioResult>) -> CommandOutput {
     let failed = played.iter().filter(|it| !it.mistakes.is_empty()).count();
     let mut text = String::new();
-    for it in played {
+    for it in &played {
         let mark = if it.mistakes.is_empty() { "ok  " } else { "FAIL" };
         text.push_str(&format!("{mark}  {}\n", escape(&it.name)));
         it.mistakes.iter().for_each(|mistake| text.push_str(&format!("      {}\n", escape(mistake))));
     }
     text.push_str(&format!("{} scenarios, {failed} failed\n", played.len()));
-    let json = played.iter().map(|it| json!({ "scenario": it.name, "mistakes": it.mistakes })).collect::<Vec<_>>();
+
     let exit = if failed == 0 { Exit::Done } else { Exit::ProvenWrong };
-    CommandOutput::new("proofline.rule-test/v1", json!({ "scenarios": json, "failed": failed }), text).with_exit(exit)
+    CommandOutput::new(text, RuleTest { scenarios: played, failed }).with_exit(exit)
 }
 
 impl Scenario {

@@ -2,52 +2,49 @@
 
 use anyhow::Result;
 use proofline_ledger::RuleSet;
-use proofline_verifier::{escape, rule_description};
-use serde_json::json;
+use proofline_verifier::escape;
+use proofline_views::rules::{BUILT_IN, RuleDetail};
 
-use super::{json_of, row};
+use super::row;
 use crate::{
-    command::findings::BUILT_IN,
     exit::NotFoundError,
     output::{CommandOutput, facts},
 };
 
-const SCHEMA: &str = "proofline.rule/v1";
-
 /// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a description too.
 pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
-    if let Some((set, rule)) = set.and_then(|set| Some((set, set.rules().find(|rule| rule.id == id)?))) {
-        let source = set.source(id).unwrap_or_default();
-        let [_, matches, errs, severity, asi] = row(rule);
-        let mut text = facts([
-            ("rule", id.to_owned()),
-            ("means", rule.description.clone()),
-            ("when it matches", matches),
-            ("when it errs", errs),
-            ("severity", severity),
-            ("asi", asi),
-        ]);
-        text.push('\n');
-        source.lines().for_each(|line| text.push_str(&format!("{}\n", escape(line))));
-        let mut json = json_of(rule);
-        if let Some(object) = json.as_object_mut() {
-            object.insert("source".to_owned(), json!(source));
-        }
-        return Ok(CommandOutput::new(SCHEMA, json, text));
-    }
-    let Some(description) = rule_description(id) else {
+    let Some(detail) = RuleDetail::find(id, set) else {
         let hint = "`proofline rules show` lists the rules; --activated INDEX shows an earlier set".to_owned();
         return Err(NotFoundError { what: format!("no rule {id:?} is in this set"), hint }.into());
     };
-    let is_built_in = id.starts_with(BUILT_IN);
-    let found_by = if is_built_in { "the ledger itself, with any rules" } else { "a shipped rule that is not in this set" };
-    let text = facts([("finding", id.to_owned()), ("means", description.to_owned()), ("found by", found_by.to_owned())]);
-    Ok(CommandOutput::new(SCHEMA, json!({ "id": id, "description": description, "source": null }), text))
+    let text = match &detail {
+        RuleDetail::Rule { summary, source } => {
+            let [id, matches, errs, severity, asi] = row(summary);
+            let means = summary.description.clone();
+            let facts = facts([
+                ("rule", id),
+                ("means", means),
+                ("when it matches", matches),
+                ("when it errs", errs),
+                ("severity", severity),
+                ("asi", asi),
+            ]);
+            source.lines().fold(facts + "\n", |text, line| text + &escape(line) + "\n")
+        }
+        RuleDetail::Finding { description, .. } => {
+            let found_by =
+                if id.starts_with(BUILT_IN) { "the ledger itself, with any rules" } else { "a shipped rule that is not in this set" };
+            facts([("finding", id), ("means", description), ("found by", found_by)].map(|(name, value)| (name, value.to_owned())))
+        }
+    };
+    Ok(CommandOutput::new(text, detail))
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+
+    use proofline_verifier::rule_description;
 
     use super::*;
     use crate::command::rules::pack;
@@ -57,7 +54,7 @@ mod tests {
         let set = RuleSet::parse(&pack::read(Path::new("proofline")).unwrap()).unwrap();
         for rule in set.rules() {
             let shown = show(&rule.id, Some(&set)).unwrap();
-            let source = shown.json["source"].as_str().unwrap();
+            let Some(RuleDetail::Rule { source, .. }) = RuleDetail::find(&rule.id, Some(&set)) else { panic!("{} is missing", rule.id) };
             assert!(source.starts_with(&format!("@id(\"{}\")", rule.id)) && source.ends_with(';'), "{source}");
             assert_eq!(source.matches("@id(").count(), 1, "{source}");
             assert!(shown.text.contains(&escape(&rule.description)), "{}", shown.text);
@@ -68,7 +65,7 @@ mod tests {
     fn a_finding_of_no_rule_in_force_has_words_and_an_unknown_id_is_an_error() {
         assert!(show("built-in/observed-time-gap", None).unwrap().text.contains("differ by more than one hour"));
         assert!(show("D06-blast-radius", None).unwrap().text.contains("not in this set"));
-        assert!(show("D06", None).unwrap_err().to_string().contains("no rule \"D06\""));
+        assert!(show("D06", None).err().unwrap().to_string().contains("no rule \"D06\""));
     }
 
     #[test]

@@ -2,11 +2,15 @@
 
 use anyhow::Result;
 use clap::Args;
+use proofline_proto::v1;
+use proofline_views::{
+    self as views, Connection,
+    lineage::{Window, WindowBound},
+};
 
 use crate::{
-    arguments::{DirectionName, KeyArguments, WindowBound},
-    command::lineage::reached_from,
-    connection::Connection,
+    arguments::KeyArguments,
+    command::{query, query_result},
     output::CommandOutput,
 };
 
@@ -39,5 +43,8 @@ impl BlastRadiusArguments {
 }
 
 pub(super) async fn run(arguments: BlastRadiusArguments, connection: &Connection) -> Result<CommandOutput> {
-    reached_from(&arguments.keys(), DirectionName::Down, arguments.to, arguments.purpose, "proofline.blast-radius/v1", connection).await
+    let (starts, window) = (query::starts(&arguments.keys())?, Window { from: None, to: arguments.to, purpose: arguments.purpose });
+    let radius = views::lineage::blast_radius(starts, v1::LineageDirection::Down, &window, connection).await?.value;
+    let exit = query_result::exit_of(radius.summary.completeness());
+    Ok(CommandOutput::new(query_result::blast_radius(&radius), radius).with_exit(exit))
 }

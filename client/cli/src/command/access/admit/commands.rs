@@ -8,6 +8,7 @@ use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sig
 use proofline_joining::{JoinRequest, RequestedIdentity};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, decode_canonical};
+use proofline_views::Connection;
 use prost::Message as _;
 
 use super::{
@@ -19,7 +20,6 @@ use super::{
 use crate::{
     arguments::VantageName,
     command::signing::{send, signatories},
-    connection::Connection,
 };
 
 /// Long enough for the second registrar to sign.

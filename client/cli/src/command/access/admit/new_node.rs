@@ -7,10 +7,11 @@ use proofline_client::{Fault, IfExists, Link, MembershipError, Reason, write_fil
 use proofline_joining::{Fingerprint, Member, NodePlacement, RequestedIdentity};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::decode_canonical;
+use proofline_views::Connection;
 use prost::Message as _;
 
 use super::{AdmitArguments, RequestFile, addresses};
-use crate::{connection::Connection, progress};
+use crate::progress;
 
 /// Timeout for copying the state to the new node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_hours(24);

@@ -10,8 +10,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::read_key;
 use proofline_joining::{JoinResponse as Given, KeyFiles, RequestedIdentity, write_private};
+use proofline_views::report::admin::JoinReport;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::output::{CommandOutput, facts};
 
@@ -95,7 +95,7 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, no_init: bool) -> Result
     let run = format!("{PROGRAM} {step} --config {}", path.display());
     let text =
         format!("{}{said}\nnext: {run}\n", facts([("ledger", answer.origin.clone()), ("configuration", path.display().to_string())]));
-    Ok(CommandOutput::new("proofline.joined/v1", json!({ "origin": answer.origin, "configuration": path.display().to_string() }), text))
+    Ok(CommandOutput::new(text, JoinReport::Node { origin: answer.origin.clone(), configuration: path.display().to_string() }))
 }
 
 /// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node fetches the right one from a member at

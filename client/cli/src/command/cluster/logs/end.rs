@@ -9,13 +9,15 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_verifier::escape;
-use serde_json::json;
+use proofline_views::{
+    Connection,
+    cluster::logs::verifier_key,
+    report::admin::{Readiness, SuccessorReport},
+};
 
-use super::verifier_key;
 use crate::{
     arguments::SigningArguments,
-    command::signing::{signatories, submit_for},
-    connection::Connection,
+    command::signing::{Submission, signatories, submit_for},
     exit::{Exit, UsageError},
     output::{CommandOutput, facts, table},
     progress,
@@ -58,17 +60,18 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
     } else {
         format!("get a majority of the voters ready, then: proofline cluster logs prepare --log-key {key}")
     };
-    let each = |all: &[v1::Readiness]| all.iter().map(|it| json!({ "name": it.name, "problem": it.problem })).collect::<Vec<_>>();
-    let json = json!({
-        "origin": response.successor_origin,
-        "log_key": key,
-        "verifier_key": for_policies,
-        "ready": response.ready,
-        "voters": each(&response.voters),
-        "witnesses": each(&response.witnesses),
-    });
+    let each =
+        |all: &[v1::Readiness]| all.iter().map(|it| Readiness { name: it.name.clone(), problem: it.problem.clone() }).collect::<Vec<_>>();
+    let report = SuccessorReport {
+        origin: response.successor_origin.clone(),
+        log_key: key,
+        verifier_key: for_policies,
+        ready: response.ready,
+        voters: each(&response.voters),
+        witnesses: each(&response.witnesses),
+    };
     let text = format!("{head}\n{}\nnext: {next}\n", table(["NAME", "KIND", "STATE"], rows));
-    Ok(CommandOutput::new("proofline.successor/v1", json, text).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
+    Ok(CommandOutput::new(text, report).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
 }
 
 pub(super) async fn end(
@@ -92,11 +95,11 @@ pub(super) async fn end(
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
     let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
     let answer = submit_for(known.newest_origin(), Action::EndLog(order.clone()), &by, signing, connection).await?;
-    Ok(if signing.sign_to.is_some() { answer } else { await_successor(&order, answer, connection).await })
+    Ok(if signing.sign_to.is_some() { answer.into() } else { await_successor(&order, answer, connection).await })
 }
 
 /// Waits for the successor that a committed order names, and adds it to the output.
-pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutput, connection: &Connection) -> CommandOutput {
+pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: Submission, connection: &Connection) -> CommandOutput {
     let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the successor");
@@ -105,19 +108,17 @@ pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutpu
             let late = anyhow!(
                 "the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline cluster status`"
             );
-            return answer.with_error(late).with_exit(Exit::Unreachable);
+            return CommandOutput::from(answer).with_error(late).with_exit(Exit::Unreachable);
         }
         progress.inc(1);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    if let Some(members) = answer.json.as_object_mut() {
-        members.insert("successor".to_owned(), origin.as_str().into());
-    }
+    answer.details().successor = Some(origin.clone());
     answer.text.push_str(&format!(
         "log {} has begun: {}. Collectors follow by themselves\n\n\
          next: write the trust policy over all logs, for witnesses and for offline verification: proofline cluster trust-policy --out FILE\n",
         logs::number(origin),
         escape(origin)
     ));
-    answer
+    answer.into()
 }

@@ -9,9 +9,15 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_verifier::{decode_canonical, escape};
+use proofline_views::{
+    self as views, Connection,
+    cluster::logs::{is_unconfirmed, verifier_key},
+    command_file::CommandFile,
+    describe,
+};
 use prost::Message as _;
 
-use super::{is_unconfirmed, lost_entries, verifier_key};
+use super::lost_entries;
 use crate::{
     arguments::{SignerFile, SigningArguments},
     command::{
@@ -20,9 +26,6 @@ use crate::{
         payload::hold,
         signing::{signatories, submit_for},
     },
-    command_file::{CommandFile, SCHEMA},
-    connection::Connection,
-    describe,
     output::{CommandOutput, facts},
     prompt,
 };
@@ -43,7 +46,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Com
     } else {
         format!("two registrars must sign: proofline cluster logs sign {} --signer OPERATOR=KEYFILE", file.display())
     };
-    let answer = CommandOutput::new(SCHEMA, command.json(), format!("{}\nnext: {next}\n", in_words(&command)?));
+    let answer = CommandOutput::new(format!("{}\nnext: {next}\n", in_words(&command)?), command.document());
     if !by.is_empty() {
         write_file(file, &command.into_signed().encode_to_vec(), IfExists::Replaced).with_context(|| file.display().to_string())?;
     }
@@ -82,7 +85,9 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &SigningArgument
     anstream::eprintln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
     ensure!(yes || prompt::confirm(question, "check the lists above, then give --yes")?, "not confirmed");
-    submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection).await
+    submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection)
+        .await
+        .map(Into::into)
 }
 
 /// A list that the caller may not read is reported as missing: the holder of a responder key may lack the certificate role operator.
@@ -94,10 +99,10 @@ async fn show_in_force(connection: &Connection) {
     };
     show("operators", operator::list(connection).await);
     show("roles", role::list(connection).await);
-    show("collectors", collector::list("", connection).await);
-    let tenants: BTreeSet<_> = match collector::collectors("", connection).await {
-        Ok(all) => all.into_iter().filter_map(|it| Some(it.registration?.tenant_id)).collect(),
-        Err(error) => return show("agents, containments and holds", Err(error.into())),
+    show("collectors", collector::list(None, connection).await);
+    let tenants: BTreeSet<_> = match views::collector::list(None, connection).await {
+        Ok(all) => all.tenants(),
+        Err(error) => return show("agents, containments and holds", Err(error)),
     };
     for tenant in &tenants {
         show(&format!("agents of {tenant}"), agent::list(tenant, None, connection).await);

@@ -3,7 +3,9 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use proofline_forms as form;
 use proofline_traces::Pseudonyms;
+use proofline_views::Connection;
 
 use super::{
     arguments::{ImportArguments, SubjectMode},
@@ -11,8 +13,6 @@ use super::{
     report::ImportReport,
 };
 use crate::{
-    connection::Connection,
-    form,
     otlp::content::{ephemeral_pseudonyms, known_pseudonyms},
     output::{CommandOutput, print_text},
     progress,

@@ -7,7 +7,8 @@ use indicatif::ProgressBar;
 use proofline_client::{Link, SourceKey};
 use proofline_proto::v1;
 use proofline_traces::InputPosition;
-use serde_json::{Value, json};
+use proofline_views::{Connection, report::ingest::InputCounts};
+use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::{
@@ -17,7 +18,6 @@ use super::{
 use crate::{
     arguments::LaneArguments,
     command::event::summary::row,
-    connection::Connection,
     input::{self, DocumentContent, InputItem, InputProblem},
     ocsf::activity::OcsfMapping,
 };
@@ -111,10 +111,10 @@ impl ImportReader for OcsfReader {
                 row("records of other classes", self.of_other_classes),
                 row("events without an agent", self.without_agent),
             ],
-            json: json!({
-                "activities": self.activities.to_string(),
-                "records_of_other_classes": self.of_other_classes.to_string(),
-                "events_without_agent": self.without_agent.to_string(),
+            counts: Some(InputCounts::Ocsf {
+                activities: self.activities.into(),
+                records_of_other_classes: self.of_other_classes.into(),
+                events_without_agent: self.without_agent.into(),
             }),
             notes: (self.without_agent > 0).then(|| note.to_owned()).into_iter().collect(),
         }

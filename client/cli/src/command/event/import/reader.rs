@@ -5,10 +5,10 @@ use indicatif::ProgressBar;
 use proofline_client::SourceKey;
 use proofline_proto::v1;
 use proofline_traces::{EventContent, Pseudonyms};
-use serde_json::Value;
+use proofline_views::{Connection, report::ingest::InputCounts};
 
 use super::arguments::ImportArguments;
-use crate::{arguments::LaneArguments, connection::Connection, input::InputProblem};
+use crate::{arguments::LaneArguments, input::InputProblem};
 
 /// Turns files into events.
 pub(super) trait ImportReader: Sized {
@@ -64,7 +64,7 @@ pub(super) struct FirstRelease {
 pub(super) struct ReadSummary {
     pub(super) is_empty: bool,
     pub(super) rows: Vec<[String; 2]>,
-    pub(super) json: Value,
+    pub(super) counts: Option<InputCounts>,
     /// Notes for the user.
     pub(super) notes: Vec<String>,
 }

@@ -5,18 +5,19 @@ use std::time::Instant;
 use anyhow::anyhow;
 use indicatif::ProgressBar;
 use proofline_verifier::escape;
-use serde_json::json;
+use proofline_views::report::ingest::{ImportProblem, ImportResult};
 
 use super::reader::ReadSummary;
 use crate::{
     command::event::summary::{AppendSummary, row},
     exit::Exit,
     input::InputProblem,
-    output::{CommandOutput, merged, table},
+    output::{CommandOutput, table},
 };
 
 /// Problems that are shown one by one.
 const SHOWN_MAX: usize = 20;
+
 #[derive(Default)]
 pub(super) struct ImportReport {
     pub(super) read: ReadSummary,
@@ -57,17 +58,21 @@ impl ImportReport {
     }
 
     pub(super) fn answer(&self, since: Instant) -> CommandOutput {
-        let problem = |it: &InputProblem| json!({ "file": it.file, "line": it.line.to_string(), "span": it.span, "reason": it.reason });
-        let json = json!({
-            "committed_payloads": self.committed.to_string(),
-            "summary": self.appended.json(),
-            "problems": self.problems.iter().map(problem).collect::<Vec<_>>(),
-            "milliseconds": since.elapsed().as_millis().to_string(),
-        });
+        let problem = |it: &InputProblem| ImportProblem {
+            file: it.file.clone(),
+            line: it.line.into(),
+            span: it.span.clone(),
+            reason: it.reason.clone(),
+        };
+        let result = ImportResult {
+            input: self.read.counts.clone(),
+            committed_payloads: self.committed.into(),
+            summary: self.appended.counts(),
+            problems: self.problems.iter().map(problem).collect(),
+            milliseconds: u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX).into(),
+        };
         let exit = if self.appended.rejected() > 0 { Exit::Failed } else { Exit::Done };
-        CommandOutput::new("proofline.import/v1", merged(self.read.json.clone(), json), self.table(since))
-            .with_note(self.notes())
-            .with_exit(exit)
+        CommandOutput::new(self.table(since), result).with_note(self.notes()).with_exit(exit)
     }
 
     /// Returns the notes for the user.

@@ -5,7 +5,7 @@ use indicatif::ProgressBar;
 use proofline_client::SourceKey;
 use proofline_traces::{KnownIdentity, MappedEvent, MappingSummary, TraceSource};
 use proofline_verifier::escape;
-use serde_json::json;
+use proofline_views::{Decimal, report::ingest::InputCounts};
 
 use super::{
     arguments::OtlpArguments,
@@ -71,16 +71,16 @@ impl ImportReader for OtlpReader {
             row("spans that repeat a call", self.mapped.folded),
             row("events without an agent", self.mapped.without_agent),
         ];
-        let json = json!({
-            "traces": self.mapped.traces.to_string(),
-            "spans": self.mapped.spans.to_string(),
-            "unmapped_spans": self.mapped.left_out.to_string(),
-            "left_out_of_agents": self.mapped.left_out_of_agents.iter().map(|(what, count)| (what.clone(), count.to_string().into())).collect::<serde_json::Map<_, _>>(),
-            "folded_spans": self.mapped.folded.to_string(),
-            "orphaned_spans": self.mapped.orphans.to_string(),
-            "events_without_agent": self.mapped.without_agent.to_string(),
-        });
-        ReadSummary { is_empty: self.mapped.traces == 0, rows, json, notes: self.notes(known) }
+        let counts = InputCounts::Otlp {
+            traces: self.mapped.traces.into(),
+            spans: self.mapped.spans.into(),
+            unmapped_spans: self.mapped.left_out.into(),
+            left_out_of_agents: self.mapped.left_out_of_agents.iter().map(|(kind, count)| (kind.clone(), Decimal(*count))).collect(),
+            folded_spans: self.mapped.folded.into(),
+            orphaned_spans: self.mapped.orphans.into(),
+            events_without_agent: self.mapped.without_agent.into(),
+        };
+        ReadSummary { is_empty: self.mapped.traces == 0, rows, counts: Some(counts), notes: self.notes(known) }
     }
 }
 

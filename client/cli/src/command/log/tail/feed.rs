@@ -10,6 +10,12 @@ use indicatif::ProgressBar;
 use proofline_client::{HeldError, ProvenReader, Reason};
 use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
+use proofline_views::{
+    Connection, Document as _,
+    entry::DecodedEntry,
+    error::{call_error, in_one_line},
+    report::evidence::FileExport,
+};
 use serde_json::json;
 
 use super::{
@@ -18,11 +24,9 @@ use super::{
 };
 use crate::{
     arguments::OutputFormat,
-    connection::Connection,
-    describe::{DecodedEntry, ENTRY_SCHEMA},
     exit::{self, Exit, UsageError},
     ocsf::export::OcsfEntry,
-    output::{CommandOutput, facts, in_one_line, merged},
+    output::{CommandOutput, facts, merged},
     progress,
 };
 
@@ -58,11 +62,10 @@ pub(super) async fn run(
     let mut feed = FileExporter { connection, directory, files, next, progress: progress::counter("entries") };
     feed.select_newest_node().await?;
     let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
-    let (written, next) = (feed.progress.position().to_string(), feed.next.to_string());
+    let export = FileExport { written: feed.progress.position().into(), next_index: feed.next.into() };
     feed.progress.finish_and_clear();
     ended?;
-    let json = json!({ "written": written, "next_index": next });
-    Ok(CommandOutput::new("proofline.tail-files/v1", json, facts([("entries written", written), ("next entry", next)])))
+    Ok(CommandOutput::new(facts([("entries written", export.written.to_string()), ("next entry", export.next_index.to_string())]), export))
 }
 
 impl FileExporter<'_> {
@@ -151,7 +154,10 @@ impl FileExporter<'_> {
                 let documents = match self.files.format {
                     FileFormat::Ocsf => exported.events(),
                     FileFormat::Json => {
-                        vec![merged(merged(json!({ "schema": ENTRY_SCHEMA }), exported.stamp(0)), DecodedEntry::new(exact)?.json()?)]
+                        vec![merged(
+                            merged(json!({ "schema": DecodedEntry::SCHEMA }), exported.stamp(0)),
+                            serde_json::to_value(DecodedEntry::new(exact)?)?,
+                        )]
                     }
                 };
                 let lines: Vec<_> = documents.iter().map(|it| format!("{}\n", escape_json(&it.to_string()))).collect();
@@ -168,7 +174,6 @@ impl FileExporter<'_> {
 /// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get updated. Proven misbehaviour is permanent.
 fn is_transient(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
-        || exit::call_error(error)
-            .is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))
+        || call_error(error).is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))
         || matches!(error.downcast_ref(), Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. })))
 }

@@ -1,0 +1,56 @@
+//! The text and the exit code of a verified query result.
+
+use proofline_verifier::{AnswerExtent, AnswerSummary, dimension_name};
+use proofline_views::{
+    describe::entries_in_words,
+    lineage::{BlastRadius, Completeness, QueryResult},
+};
+
+use crate::{
+    exit::Exit,
+    output::{facts, table},
+};
+
+/// The ids of each kind that the text of a blast radius names.
+const NAMED_MAX: usize = 12;
+
+/// Says how far a result reaches.
+pub(crate) fn summary(result: &QueryResult) -> String {
+    let summary = &result.summary;
+    let commitment = summary.commitment.map(|(index, size)| format!("entry {index}, over {}", entries_in_words(size)));
+    let mut rows = vec![
+        ("entries", summary.entries.to_string()),
+        ("window", format!("{} to {}, the last excluded", summary.question.from, summary.question.to)),
+        ("commitment", commitment.unwrap_or_default()),
+    ];
+    rows.extend(result.segments.iter().map(|segment| ("stretch", segment.to_string())));
+    rows.extend(result.losses().map(|lost| ("LOST", lost)));
+    rows.push(("completeness", format!("{}: {}", result.completeness().as_str(), result.detail())));
+    facts(rows) + nothing_found(summary)
+}
+
+pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
+    let rows = radius.reached.iter().map(|(dimension, values)| {
+        let named: Vec<_> = values.iter().take(NAMED_MAX).cloned().collect();
+        let more = if values.len() > named.len() { format!(", and {} more", values.len() - named.len()) } else { String::new() };
+        [dimension_name(*dimension).to_owned(), values.len().to_string(), format!("{}{more}", named.join(", "))]
+    });
+    format!("{}\n{}", table(["KIND", "DISTINCT", "WHICH"], rows), summary(&radius.summary))
+}
+
+/// A result that is not proven complete is undecided.
+pub(crate) fn exit_of(completeness: Completeness) -> Exit {
+    match completeness {
+        Completeness::Complete => Exit::Done,
+        Completeness::Incomplete => Exit::Undecided,
+    }
+}
+
+/// An empty result is valid, but a misspelled key gives one too.
+pub(super) fn nothing_found(summary: &AnswerSummary) -> &'static str {
+    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !summary.question.starts.is_empty() {
+        "proven: no entry of the window matches. Check the spelling and the tenant\n"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,140 @@
+//! Entries in a table, a line each: who did what, for whom, and what the ledger decided.
+
+use jiff::Timestamp;
+use proofline_views::{describe, entry::DecodedEntry};
+
+use super::lines;
+
+const COLUMNS: usize = 6;
+const HEADINGS: [&str; COLUMNS] = ["ENTRY", "HAPPENED", "AGENT", "FOR", "ACTION", "VERDICT"];
+/// Column shares of a narrow line. Indexes and times are short, and useless when truncated.
+const SHARES: [usize; COLUMNS] = [4, 4, 1, 1, 2, 1];
+const NS_PER_HOUR: u64 = 3_600_000_000_000;
+
+/// What the table shows of one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EntryRow {
+    pub(crate) index: u64,
+    happened_unix_ns: u64,
+    agent: String,
+    initiator: String,
+    action: String,
+    verdict: String,
+}
+
+impl From<&DecodedEntry> for EntryRow {
+    fn from(entry: &DecodedEntry) -> Self {
+        let by = entry.attribution();
+        Self {
+            index: entry.index(),
+            happened_unix_ns: entry.happened_unix_ns(),
+            agent: by.and_then(|by| by.agent.as_ref()).map(|agent| agent.agent_id.clone()).unwrap_or_default(),
+            initiator: by.and_then(|by| by.initiator.as_ref()).map(|initiator| initiator.subject.clone()).unwrap_or_default(),
+            action: entry.action(),
+            verdict: verdict_cell(entry),
+        }
+    }
+}
+
+/// Formats the verdict with the most severe finding, and the number of other findings.
+fn verdict_cell(entry: &DecodedEntry) -> String {
+    let Some(verdict) = entry.verdict().map(describe::verdict) else { return String::new() };
+    match (entry.same_call_as(), entry.most_severe_finding(), entry.findings().len()) {
+        (Some(first), ..) => format!("{verdict} (the call of entry {first})"),
+        (None, None, _) => verdict.to_owned(),
+        (None, Some(finding), 1) => format!("{verdict} {}", finding.rule_id),
+        (None, Some(finding), all) => format!("{verdict} {} +{}", finding.rule_id, all - 1),
+    }
+}
+
+/// Lays entries out under their headings, in lines of at most `width` characters; nothing without entries.
+pub(crate) fn entry_table(rows: Vec<EntryRow>, width: usize) -> String {
+    let happened = || rows.iter().map(|row| row.happened_unix_ns);
+    let span = happened().max().unwrap_or_default() - happened().min().unwrap_or_default();
+    let form = if span < NS_PER_HOUR { "%d %b %H:%M:%S" } else { "%d %b %H:%M" };
+    let cells = rows.into_iter().map(|row| {
+        let time = Timestamp::from_nanosecond(i128::from(row.happened_unix_ns));
+        let happened = time.map_or_else(|_| row.happened_unix_ns.to_string(), |time| time.strftime(form).to_string());
+        [row.index.to_string(), happened, row.agent, row.initiator, row.action, row.verdict]
+    });
+    lines(HEADINGS, SHARES, cells, width)
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_proto::v1::{self, event};
+    use prost::Message as _;
+
+    use super::*;
+
+    const NS_PER_MINUTE: u64 = 60_000_000_000;
+    /// 2026-12-21T15:35:26Z.
+    const AFTERNOON: u64 = 1_797_867_326_000_000_000;
+
+    fn finding((rule, severity): &(&str, v1::Severity)) -> v1::Finding {
+        v1::Finding { rule_id: (*rule).to_owned(), severity: (*severity).into(), ..Default::default() }
+    }
+
+    fn refund(index: u64, observed_unix_ns: u64, rules: &[(&str, v1::Severity)]) -> EntryRow {
+        let resource = v1::Resource { uri: "crm://customers/7".to_owned(), ..Default::default() };
+        let intent = v1::ActionIntent {
+            tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }),
+            resources: vec![resource.clone(), resource],
+            amount_minor: 12_900,
+            ..Default::default()
+        };
+        let attribution = v1::Attribution {
+            initiator: Some(v1::Principal { subject: "00u1".to_owned(), ..Default::default() }),
+            agent: Some(v1::Agent { agent_id: "support\u{202e}".to_owned(), ..Default::default() }),
+            ..Default::default()
+        };
+        let body = Some(event::Body::ActionIntent(intent));
+        let event = v1::Event { observed_unix_ns, attribution: Some(attribution), body, ..Default::default() };
+        let core = v1::EntryCore {
+            index,
+            decision: Some(v1::Decision {
+                verdict: v1::Verdict::Deny.into(),
+                findings: rules.iter().map(finding).collect(),
+                ..Default::default()
+            }),
+            body: Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: None, event: event.encode_to_vec().into() })),
+            ..Default::default()
+        };
+        (&DecodedEntry::new(&v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()).unwrap()).into()
+    }
+
+    #[test]
+    fn a_line_says_who_did_what_to_which_record_and_the_gravest_finding() {
+        let rules = [("a-note", v1::Severity::Low), ("no-refunds", v1::Severity::Critical), ("z-late", v1::Severity::Critical)];
+        let table = entry_table(vec![refund(7, AFTERNOON, &rules), refund(8, AFTERNOON + NS_PER_MINUTE, &[])], 200);
+        let lines: Vec<_> = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(
+            lines,
+            [
+                "ENTRY HAPPENED AGENT FOR ACTION VERDICT",
+                "7 21 Dec 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor units DENY no-refunds +2",
+                "8 21 Dec 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor units DENY",
+            ]
+        );
+    }
+
+    #[test]
+    fn seconds_are_shown_where_all_happened_within_an_hour() {
+        let rows = |apart: u64| vec![refund(7, AFTERNOON, &[]), refund(8, AFTERNOON + apart, &[])];
+        assert!(entry_table(rows(59 * NS_PER_MINUTE), 100).contains("15:35:26  "));
+        assert!(entry_table(rows(60 * NS_PER_MINUTE), 100).contains("21 Dec 15:35  "));
+    }
+
+    #[test]
+    fn each_entry_has_one_line_that_fits_with_its_index_and_time_whole() {
+        let long = "a-rule-with-a-name-that-is-longer-than-any-terminal-is-wide-and-then-some-more-behind-it-all";
+        let rows = vec![refund(123_456, AFTERNOON, &[(long, v1::Severity::High)])];
+        for width in [80, 100, 140] {
+            let table = entry_table(rows.clone(), width);
+            assert_eq!(table.lines().count(), 2, "{table}");
+            assert!(table.lines().all(|line| line.chars().count() <= width), "{table}");
+            assert!(table.contains("123456  21 Dec 15:35:26  ") && table.contains('…'), "{table}");
+        }
+        assert_eq!(entry_table(Vec::new(), 100), "");
+    }
+}

@@ -1,0 +1,127 @@
+//! Renders whether a subject is contained. That is green only if a complete proof has the containment and no release of it.
+
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind};
+use proofline_verifier::LogEntry;
+use proofline_views::{
+    Listing, WithBasis,
+    containment::{ContainmentIndex, ContainmentState, VerifiedContainment, verified_containment},
+    lineage::SessionNode,
+};
+
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, badge, note, text, words},
+    loadable::Loadable,
+    params::QueryParams,
+    trace::LineageTrace,
+    view::{Screen, View},
+};
+
+const SESSIONS_SHOWN: usize = 50;
+
+impl RequestContext {
+    pub(crate) async fn containment_index(&self, subjects: &[v1::Target], listing: Listing) -> Loadable<ContainmentIndex> {
+        self.fetch(ContainmentIndex::load(&self.tenant, subjects, listing, self.connection())).await
+    }
+}
+
+impl<S: Screen> View<S> {
+    /// Applies entries from the stream and refetches the state of every subject, which any entry may have changed. `parts` also returns the
+    /// lineage, if the page lists its sessions.
+    pub(crate) async fn update_containment(
+        &self,
+        parts: fn(&mut S) -> (&mut Loadable<ContainmentIndex>, Option<&LineageTrace>),
+        entries: &[LogEntry],
+    ) {
+        let subjects = self.update(|screen| {
+            let (containment, lineage) = parts(screen);
+            containment.add(entries);
+            containment.get().map_or_else(Vec::new, |known| known.stale_subjects(lineage.map(|it| &**it)))
+        });
+        let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
+        let states = ContainmentState::of(&subjects, &self.tenant, min_size, &self.connection().with_short_timeout()).await;
+        self.update(|screen| {
+            parts(screen).0.grow(0, |known| match states {
+                Ok(states) => known.set_states(&subjects, states),
+                // The page then shows the state as unknown, and retries on the next entry.
+                Err(_) => known.invalidate_states(),
+            })
+        });
+    }
+}
+
+impl Loadable<ContainmentIndex> {
+    pub(crate) fn add(&mut self, entries: &[LogEntry]) {
+        entries.iter().for_each(|entry| self.grow(entry.index.0, |it| it.apply(entry)));
+    }
+
+    /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
+    pub(crate) fn state(&self, at: &RequestContext, subject: &v1::Target, lineage: &LineageTrace, otherwise: Tone) -> Markup {
+        let case = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
+        if let Some(WithBasis { value: VerifiedContainment { index, change }, basis }) = verified_containment(subject, lineage) {
+            return note(
+                Tone::Proven,
+                html! {
+                    strong { "Stopped. " } (case(change.containment_id)) " holds " (at.named_target(subject)) " since entry " (at.entry(index))
+                    " (" (words(change.action())) ": " (text(&change.reason)) "). " (html::basis(&basis))
+                },
+            );
+        }
+        self.show(|known| {
+            let (state, named) = (known.state_of(subject), at.named_target(subject));
+            let (tone, text) = match (state, state.main()) {
+                (_, Some(main)) => {
+                    let by = known.get(main.containment_id).and_then(|by| Some((by.subject()?, &by.reason)));
+                    let text = html! {
+                        strong { "Stopped, but not proven on this page. " } (case(main.containment_id))
+                        @if let Some((target, reason)) = by { " holds " (at.named_target(target)) " (" (words(main.action())) ": " (text(reason)) ")" } ". "
+                    };
+                    (Tone::Open, text)
+                }
+                (ContainmentState::NotContained, None) => (otherwise, html! { strong { "Not stopped. " } "No containment holds " (named) ". " }),
+                (ContainmentState::TooWide, None) => {
+                    (Tone::Open, html! { strong { "Blocked. " } "The ledger denies every event of " (named) ": it has too many ancestors to check. " })
+                }
+                (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
+                    (Tone::Open, html! { strong { "Unknown. " } "No node has said whether a containment covers " (named) ". Nodes before 0.3.0 cannot. " })
+                }
+            };
+            note(tone, html! { (text) (self.basis()) })
+        })
+    }
+
+    /// Sessions as a tree, each with whether it may still act.
+    pub(crate) fn sessions(&self, at: &RequestContext, lineage: &LineageTrace, tree: &[(usize, &str, &SessionNode)], none: &str) -> Markup {
+        let rows = html! {
+            @for (depth, id, run) in tree.iter().take(SESSIONS_SHOWN) {
+                tr data-key=(id) {
+                    td { @if *depth > 0 { span.muted { ("\u{2003}".repeat(depth - 1)) "↳\u{a0}" } } (at.name(Dimension::Session, id)) }
+                    td { (at.name(Dimension::Agent, &run.agent)) " for " (at.person(run.initiator.as_ref())) }
+                    td { @if run.last.0 > 0 { (html::time(run.last.1)) } @else { span.muted { "none yet" } } }
+                    td {
+                        @let state = self.get().map_or(&ContainmentState::Unknown, |it| it.state_of(&at.target(TargetKind::Session, id)));
+                        @match (state, state.main()) {
+                            (_, Some(main)) => { "containment " (main.containment_id) }
+                            _ if run.has_ended => "ended",
+                            (ContainmentState::NotContained, None) => (badge(Tone::Open, "may still act")),
+                            (ContainmentState::TooWide, None) => "blocked",
+                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => span.muted { "not known" },
+                        }
+                    }
+                }
+            }
+        };
+        html! {
+            (html::table(&["Session", "Who", "Last event", "The node says"], lineage.none(none), rows))
+            @if tree.len() > SESSIONS_SHOWN { p.muted { "The first " (SESSIONS_SHOWN) " of " (lineage.total(tree.len(), "session")) "." } }
+        }
+    }
+}
+
+/// A button that leads to the preview of a command.
+pub(crate) fn decide(at: &RequestContext, deed: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
+    let incident = if at.path == "/incident" { at.query.text("id") } else { "" };
+    let address = at.address("/decide", &QueryParams::of("do", deed).and("id", id).and("incident", incident));
+    html! { a.button.grave[matches!(deed, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
+}

@@ -1,0 +1,45 @@
+//! Evidence downloads. They are recorded and verified in the same way as the CLI's exports.
+
+use anyhow::Result;
+use maud::{Markup, html};
+
+use crate::{context::RequestContext, html, options::ExportStatus, params::QueryParams, shell::CommandLine, trace};
+
+/// A button that exports the result of a lineage query, or the proof of one entry if the query has the field `index`.
+pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
+    // Encoded as one field, because browsers change the line breaks in a field.
+    let fields = QueryParams::of("question", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
+}
+
+pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
+    trace::line(at.line("evidence export"), query).option("out", "answer.evidence.zip")
+}
+
+/// Returns the name and the content of the file.
+pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
+    let (params, directory) = (QueryParams::parse(at.query.text("question").as_bytes()), private_directory()?);
+    let (path, operations) = (directory.path().join("evidence"), &at.console.operations);
+    let (name, status) = if let Some(index) = params.number("index")? {
+        (format!("{index}.tlog-proof"), operations.export_proof(index, path.clone()).await?)
+    } else {
+        let (query, purpose) = trace::parse_query(&at.tenant, &params)?;
+        let name = match query.starts.as_slice() {
+            [one] => one.value.chars().take(80).collect(),
+            _ => "selection".to_owned(),
+        };
+        (format!("{name}.evidence.zip"), operations.export_evidence(query, purpose, path.clone()).await?)
+    };
+    // A file that does not verify is evidence against the ledger, so the user gets it too.
+    let warning = match status {
+        ExportStatus::Verified => "",
+        ExportStatus::Incomplete => "INCOMPLETE-",
+        ExportStatus::ProvenWrong => "PROVEN-WRONG-",
+        ExportStatus::NotVerified => "NOT-VERIFIED-",
+    };
+    Ok((format!("{warning}{name}"), tokio::fs::read(path).await?))
+}
+
+fn private_directory() -> std::io::Result<tempfile::TempDir> {
+    tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir()
+}

@@ -1,0 +1,73 @@
+//! Predicts the messages that each outlet will get for a containment, using the ledger's own routing code.
+
+use maud::{Markup, html};
+use proofline_ledger::{SignalRoute, foretell};
+use proofline_proto::v1::{self, SignalKind, TargetKind, outlet::Kind};
+use proofline_views::outlet::OutletList;
+
+use crate::html::{self, Tone, badge, text, words};
+
+pub(crate) fn forecast(outlets: &OutletList, change: &v1::Containment, session: Option<&v1::SessionSummary>) -> Markup {
+    let session = session.cloned().unwrap_or_default();
+    let rows = html! {
+        @for status in &outlets.outlets {
+            @if let Some(outlet) = &status.outlet {
+                tr { td { (text(&outlet.outlet_id)) } td { (told(outlet, change, &session)) " " (trouble(status)) } }
+            }
+        }
+    };
+    html::table(&["Outlet", "Effect"], "No outlet is registered, so no other system will hear of it.", rows)
+}
+
+fn told(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Markup {
+    let (messages, is_release) = (foretell(outlet, change, session), change.change() == v1::ContainmentChange::Released);
+    match &outlet.kind {
+        _ if outlet.escalations_only => html! { "It gets only messages that another outlet cannot deliver." },
+        Some(Kind::SharedSignals(_)) if is_release => {
+            html! { "The identity provider is not told of a release. What it ended stays ended." }
+        }
+        _ if messages.is_empty() => html! { "It gets no message." },
+        Some(Kind::SharedSignals(stream)) => html! {
+            @for message in &messages {
+                @match message {
+                    SignalRoute::Here(signal) => (effect(signal, stream.subject_form())),
+                    SignalRoute::Elsewhere(signal) => {
+                        strong { "The identity provider gets no message about " (text(signal.target.as_ref().map_or("", |it| &it.id))) ": " }
+                        "this stream names only people and credentials. "
+                    }
+                }
+            }
+            @if messages.iter().any(|it| matches!(it, SignalRoute::Here(_))) { "It is not told of a release." }
+        },
+        _ if is_release => html! { "The webhook gets the release and your reason." },
+        _ => html! { "The webhook gets the containment and your reason. It also gets a later release." },
+    }
+}
+
+fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
+    let (target, person) = (signal.target.clone().unwrap_or_default(), &signal.principal_subject);
+    let is_pseudonym = person.strip_prefix("p-").is_some_and(|rest| rest.len() == 24 && rest.bytes().all(|it| it.is_ascii_hexdigit()));
+    html! {
+        "The identity provider will "
+        @match (signal.kind(), target.kind()) {
+            (SignalKind::CredentialChange, _) => { "revoke the credential " (text(&target.id)) }
+            (SignalKind::TokenClaimsChange, _) => { "empty the scope of the token " (text(&target.id)) ", or revoke it if the ledger does not know its issuer" }
+            _ if form == v1::SubjectForm::Simple => strong { "end all sessions of " (text(person)) },
+            (_, TargetKind::Session) => { "end the session " (text(&target.id)) }
+            (_, TargetKind::Tenant) => strong { "end all sessions of the tenant " (text(&target.tenant_id)) },
+            (_, kind) => { "end all sessions of the " (words(kind)) " " (text(&target.id)) }
+        }
+        ". "
+        @if is_pseudonym { strong { "That name is the pseudonym of an import, which the provider probably does not know. " } }
+    }
+}
+
+/// Renders the problems that keep an outlet from sending.
+pub(crate) fn trouble(status: &v1::OutletStatus) -> Markup {
+    html! {
+        @if status.state() != v1::OutletState::Active { (badge(Tone::Bad, format!("{}: messages wait", words(status.state())))) " " }
+        @for node in status.nodes.iter().filter(|it| !it.problem.is_empty()) {
+            div { (badge(Tone::Open, format!("node {}", node.node_id))) " " (text(&node.problem)) }
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! HTML components. Text from the ledger goes through [`text`], so it cannot hide or reverse the text around it.
+
+use std::ops::Range;
+
+use jiff::Timestamp;
+use maud::{Markup, Render, html};
+use proofline_proto::v1::{self, Dimension, Severity, Verdict};
+use proofline_verifier::{LogEntry, dimension_name, escape};
+use proofline_views::{
+    Basis,
+    clock::{SECOND_NS, now_ns},
+    entry::DecodedEntry,
+    lineage::target_key,
+};
+
+use crate::{context::RequestContext, params::QueryParams};
+
+const PAGE_ROWS: usize = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tone {
+    /// Green: only for what this console has verified.
+    Proven,
+    Plain,
+    Open,
+    Bad,
+}
+
+impl Render for Tone {
+    fn render_to(&self, class: &mut String) {
+        class.push_str(match self {
+            Self::Proven => "proven",
+            Self::Plain => "plain",
+            Self::Open => "open",
+            Self::Bad => "bad",
+        });
+    }
+}
+
+pub(crate) fn text(value: &str) -> Markup {
+    html! { bdi { (escape(value)) } }
+}
+
+pub(crate) fn text_or(value: &str, absent: &str) -> Markup {
+    if value.is_empty() {
+        html! { span.muted { (absent) } }
+    } else {
+        text(value)
+    }
+}
+
+/// Capitalizes a CLI message and ends it with a full stop.
+pub(crate) fn sentence(message: &str) -> String {
+    let mut sentence = message.trim().trim_end_matches('.').to_owned() + ".";
+    let is_word = message.split([' ', ':']).next().is_some_and(|first| !message.get(first.len()..).unwrap_or_default().starts_with("://"));
+    sentence.get_mut(..1).filter(|_| is_word).into_iter().for_each(str::make_ascii_uppercase);
+    sentence
+}
+
+/// Turns the name of an enum value into words: `TimedOut` becomes "timed out".
+pub(crate) fn words(value: impl std::fmt::Debug) -> String {
+    let spaced = |it: char| it.is_uppercase().then_some(' ').into_iter().chain([it.to_ascii_lowercase()]);
+    format!("{value:?}").chars().flat_map(spaced).skip(1).collect()
+}
+
+pub(crate) fn number(value: impl TryInto<u64>) -> String {
+    indicatif::HumanCount(value.try_into().unwrap_or(u64::MAX)).to_string()
+}
+
+pub(crate) fn count(value: impl TryInto<u64>, thing: &str) -> String {
+    match (number(value).as_str(), thing) {
+        ("1", _) => format!("1 {thing}"),
+        (many, "entry") => format!("{many} entries"),
+        (many, _) => format!("{many} {thing}s"),
+    }
+}
+
+pub(crate) fn node(endpoint: &str) -> &str {
+    endpoint.rsplit("://").next().unwrap_or(endpoint)
+}
+
+pub(crate) fn time(unix_ns: u64) -> Markup {
+    let at = Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
+    html! { time datetime=(format!("{at:.3}")) { (at.strftime("%Y-%m-%d %H:%M:%S").to_string()) } }
+}
+
+pub(crate) fn duration(ns: u64) -> String {
+    match ns / SECOND_NS {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds @ ..360_000 => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+pub(crate) fn due(unix_ns: u64) -> Markup {
+    let now = now_ns();
+    html! { @if unix_ns >= now { (duration(unix_ns - now)) " left" } @else { (badge(Tone::Bad, format!("{} overdue", duration(now - unix_ns)))) } }
+}
+
+pub(crate) fn badge(tone: Tone, content: impl Render) -> Markup {
+    html! { span class={ "badge " (tone) } { (content) } }
+}
+
+pub(crate) fn note(tone: Tone, content: impl Render) -> Markup {
+    html! { p class={ "note " (tone) } { (content) } }
+}
+
+pub(crate) fn empty(message: &str) -> Markup {
+    html! { p.muted { (message) } }
+}
+
+pub(crate) fn severity(level: Severity) -> Markup {
+    badge(
+        if level >= Severity::High {
+            Tone::Bad
+        } else if level == Severity::Medium {
+            Tone::Open
+        } else {
+            Tone::Plain
+        },
+        words(level),
+    )
+}
+
+/// A titled panel, with a label that says whether its content is verified.
+pub(crate) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
+    html! {
+        section.panel data-key=(title) aria-label=(title) {
+            header { h2 { (title) } (basis) }
+            div.body tabindex="0" { (body) }
+        }
+    }
+}
+
+/// A table, or the message if it has no rows.
+pub(crate) fn table(headings: &[&str], none: &str, rows: Markup) -> Markup {
+    if rows.0.is_empty() {
+        return empty(none);
+    }
+    html! { table.wide[headings.len() > 3] { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } } }
+}
+
+pub(crate) fn hidden(fields: &QueryParams) -> Markup {
+    html! { @for (name, value) in &fields.0 { input type="hidden" name=(name) value=(value); } }
+}
+
+impl RequestContext {
+    pub(crate) fn entry(&self, index: u64) -> Markup {
+        html! { a.index href=(self.link("/entry", "index", index)) { (index) } }
+    }
+
+    pub(crate) fn address_of(&self, dimension: Dimension, value: &str) -> String {
+        match dimension {
+            Dimension::Session | Dimension::ParentSession => self.link("/session", "id", value),
+            Dimension::Agent => self.link("/agent", "id", value),
+            other => self.address("/lineage", &QueryParams::of(dimension_name(other), value).and("depth", 1)),
+        }
+    }
+
+    /// Links to the page of a key.
+    pub(crate) fn name(&self, dimension: Dimension, value: &str) -> Markup {
+        if value.is_empty() {
+            text_or("", "unnamed")
+        } else {
+            html! { a href=(self.address_of(dimension, value)) { (text(value)) } }
+        }
+    }
+
+    pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
+        let Some(principal) = principal.filter(|it| !it.subject.is_empty()) else { return text_or("", "nobody named") };
+        let key =
+            if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) };
+        html! { a href=(self.address_of(Dimension::Principal, &key)) { (text(&principal.subject)) } }
+    }
+
+    pub(crate) fn named_target(&self, target: &v1::Target) -> Markup {
+        match target_key(target) {
+            Some((dimension, value)) => {
+                html! { (words(target.kind())) " " a href=(self.address_of(dimension, value)) { (text(&target.id)) } }
+            }
+            None if target.tenant_id == "*" => html! { "every agent of every tenant" },
+            None => html! { "every agent of " (text(&target.tenant_id)) },
+        }
+    }
+
+    /// The verdict on an event, and the rules that matched.
+    pub(crate) fn verdict(&self, entry: &LogEntry) -> Markup {
+        let Some(decision) = &entry.decision else { return html! {} };
+        html! {
+            @match decision.verdict() {
+                Verdict::Allow | Verdict::Unspecified => span.muted { "allowed" },
+                Verdict::Deny => (badge(Tone::Bad, "denied")),
+                Verdict::RequireApproval => (badge(Tone::Open, "needs an approval")),
+                Verdict::StepUp => (badge(Tone::Open, "needs a new sign-in")),
+            }
+            @for finding in &decision.findings { " " small { (self.name(Dimension::Rule, &finding.rule_id)) } }
+            @if let Some(first) = entry.same_call_as() { " " small { "the call of entry " (self.entry(first.0)) } }
+        }
+    }
+
+    pub(crate) fn field(&self, label: &str, name: &str, kind: &str, hint: &str) -> Markup {
+        html! { label { (label) input type=(kind) name=(name) value=(self.query.text(name)) placeholder=[Some(hint).filter(|it| !it.is_empty())]; } }
+    }
+
+    pub(crate) fn select(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
+        let chosen = self.query.text(name);
+        html! { label { (label) select name=(name) { @for (value, shown) in choices { option value=(value) selected[*value == chosen] { (shown) } } } } }
+    }
+
+    /// A form that uploads a file to this page.
+    pub(crate) fn upload(&self, label: &str, button: &str) -> Markup {
+        html! {
+            form.fields method="post" enctype="multipart/form-data" action=(self.link("/file", "back", self.again())) {
+                label.long { (label) input type="file" name="file" required; }
+                button { (button) }
+            }
+        }
+    }
+
+    /// Paginates `total` rows by the query parameter `name`. Returns the visible range and the pagination links.
+    pub(crate) fn pages(&self, name: &str, total: usize) -> (Range<usize>, Markup) {
+        let last = total.saturating_sub(1) / PAGE_ROWS;
+        let page = self.query.text(name).parse().unwrap_or(0).min(last);
+        let rows = page * PAGE_ROWS..total.min((page + 1) * PAGE_ROWS);
+        let links = html! {
+            @if last > 0 {
+                p.pages {
+                    @for (label, to) in [("First", 0), ("Previous", page.saturating_sub(1)), ("Next", last.min(page + 1)), ("Last", last)] {
+                        @if to == page { span.muted { (label) } } @else { a href=(self.part(name, to)) { (label) } }
+                    }
+                    span { "Rows " (number(rows.start + 1)) " to " (number(rows.end)) " of " (number(total)) }
+                }
+            }
+        };
+        (rows, links)
+    }
+}
+
+/// A short description of an entry.
+pub(crate) fn what(entry: &LogEntry) -> Markup {
+    let described = DecodedEntry::of(entry);
+    text(&if matches!(entry.body, v1::entry_core::Body::Containment(_)) { described.what() } else { described.action() })
+}
+
+/// Says whether a value is verified, or which node reported it.
+pub(crate) fn basis(basis: &Basis) -> Markup {
+    match basis {
+        Basis::Verified { size } => badge(Tone::Proven, format!("Verified through entry {}", size.saturating_sub(1))),
+        Basis::Reported { node: endpoint, size } => html! {
+            "Unverified (" (node(endpoint)) @if let Some(size) = size { ", entry " (size.saturating_sub(1)) } ")"
+        },
+    }
+}

@@ -1,0 +1,196 @@
+//! The page layout around every screen: navigation, search, ledger status and the equivalent commands.
+
+use maud::{DOCTYPE, Markup, html};
+use proofline_verifier::{VerifiedCheckpoint, escape};
+use proofline_views::clock::SECOND_NS;
+
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, badge, text},
+    loadable::PageError,
+    params::QueryParams,
+    shell::CommandLine,
+};
+
+const MENU: [(&str, &str); 8] = [
+    ("/", "Now"),
+    ("/sessions", "Sessions"),
+    ("/lineage", "Lineage"),
+    ("/agent", "Agents"),
+    ("/approvals", "Approvals"),
+    ("/rules", "Rules"),
+    ("/cluster", "Cluster"),
+    ("/command", "Sign a file"),
+];
+
+/// The rendered content of a screen.
+#[derive(Default)]
+pub(crate) struct PageContent {
+    pub(crate) title: String,
+    pub(crate) body: Markup,
+    /// The CLI commands that give the same result.
+    pub(crate) lines: Vec<CommandLine>,
+}
+
+/// The loading, checkpoint and streaming status of a view.
+#[derive(Clone, Default)]
+pub(crate) struct ViewStatus {
+    pub(crate) is_loaded: bool,
+    pub(crate) problem: Option<PageError>,
+    pub(crate) checkpoint: Option<Result<VerifiedCheckpoint, PageError>>,
+    pub(crate) live: StreamStatus,
+}
+
+#[derive(Clone, Default)]
+pub(crate) enum StreamStatus {
+    #[default]
+    Off,
+    From(String),
+    Broken(PageError),
+    /// The page does not know at which index its data ends, so it cannot stream from there.
+    Never,
+}
+
+fn document(title: &str, body: Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (escape(title)) " · Proofline" }
+                link rel="icon" href="/static/icon.svg";
+                link rel="stylesheet" href="/static/style.css";
+                script type="module" src="/static/live.js" {}
+            }
+            (body)
+        }
+    }
+}
+
+/// The only page that a browser without a session gets.
+pub(crate) fn closed(port: u16) -> Markup {
+    let line =
+        CommandLine::new("console").option("port", if port == proofline_proto::console::PORT { String::new() } else { port.to_string() });
+    let body = html! {
+        body {
+            main.closed {
+                img src="/static/icon.svg" alt="" width="48" height="48";
+                h1 { "Open a session" }
+                p.lead { "Choose " strong { "Proofline Console" } " in the menu of your desktop. It opens the page that you asked for." }
+                p.muted { "Without a menu, run " code { (line) } "." }
+            }
+        }
+    };
+    document("Open a session", body)
+}
+
+pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> Markup {
+    let shown = PageContent { title: title.to_owned(), body: html::note(Tone::Open, text(&problem.text)), lines: Vec::new() };
+    page(at, &shown, &ViewStatus { is_loaded: true, ..ViewStatus::default() })
+}
+
+pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Markup {
+    let same = at.query.without(&["view"]).and("view", &at.view);
+    let body = html! {
+        body data-updates=[(!at.view.is_empty()).then(|| at.address("/live", &same))] {
+            (top(at, status))
+            main id="main" aria-busy=(!status.is_loaded) {
+                h1 { (text(&page.title)) }
+                @if let Some(message) = &at.flash.message {
+                    div role="alert" data-key="message" {
+                        @match message {
+                            Ok(success) => (html::note(Tone::Proven, text(success))),
+                            Err(failure) => (html::note(Tone::Bad, text(failure))),
+                        }
+                    }
+                }
+                @if !status.is_loaded {
+                    noscript { (html::note(Tone::Open, html! { "This answer is unfinished. " a href=(at.address(&at.path, &same)) { "Show the rest" } })) }
+                }
+                @if let Some(Err(problem)) = &status.checkpoint { div role="alert" data-key="checkpoint" { (problem) } }
+                @if let Some(problem) = &status.problem { (problem) } @else { (page.body) }
+            }
+            (foot(at, &page.lines))
+        }
+    };
+    document(&page.title, body)
+}
+
+fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
+    html! {
+        header.top {
+            a.skip href="#main" { "Skip to the content" }
+            div.bar {
+                span.brand { img src="/static/icon.svg" alt="" width="22" height="22"; "Proofline" }
+                nav aria-label="Screens" {
+                    @for (path, name) in MENU {
+                        a href=(at.address(path, &QueryParams::default())) aria-current=[(at.path == path).then_some("page")] { (name) }
+                    }
+                }
+                form role="search" action="/search" {
+                    (html::hidden(&QueryParams::of("tenant", &at.tenant)))
+                    input type="search" name="q" value=(at.query.text("q")) required aria-label="Id to look up" placeholder="Session, agent, person, any id";
+                    button { "Look up" }
+                }
+            }
+            div.standing {
+                span { (text(&at.connection().profile.origin)) @if !at.tenant.is_empty() { " · tenant " strong { (text(&at.tenant)) } } }
+                @if at.roles.tenants.iter().any(|it| *it != at.tenant) {
+                    details {
+                        summary { "Other tenants" }
+                        ul { @for tenant in &at.roles.tenants { li { a href={ "/?" (QueryParams::of("tenant", tenant)) } { (text(tenant)) } } } }
+                    }
+                }
+                (corner(at, status))
+            }
+        }
+    }
+}
+
+fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
+    html! {
+        span.live {
+            span.connected {
+                @match &status.live {
+                    StreamStatus::From(node) => { "Live from " (html::node(node)) }
+                    StreamStatus::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
+                    StreamStatus::Never => (badge(Tone::Open, "Not live")),
+                    StreamStatus::Off => { @if !status.is_loaded { "Asking…" } }
+                }
+            }
+            span.disconnected { (badge(Tone::Open, "Not live")) }
+            label.pause { input id="pause" type="checkbox"; "Pause" }
+            a href=(at.again()) { "Ask again" }
+        }
+        span.checkpoint {
+            @match &status.checkpoint {
+                Some(Ok(checkpoint)) => {
+                    @let signed = checkpoint.cosigners.iter().map(|it| it.unix_s.saturating_mul(SECOND_NS)).min();
+                    (badge(Tone::Proven, html! {
+                        "Log proven until entry " (checkpoint.size.0.saturating_sub(1)) @if let Some(signed) = signed { ", " (html::time(signed)) " UTC" }
+                    }))
+                }
+                Some(Err(_)) => (badge(Tone::Bad, "No verified checkpoint")),
+                None => {}
+            }
+        }
+    }
+}
+
+fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
+    let path = &at.connection().profile.path;
+    let profile = std::path::absolute(path).ok().filter(|_| at.console.default_profile.as_ref() != Some(path)).unwrap_or_default();
+    html! {
+        footer {
+            @if !lines.is_empty() {
+                h2 { "The same on the command line" }
+                @for line in lines { pre.command { (line.clone().option("profile", profile.display())) } }
+            }
+            p.muted {
+                "Green means that this console verified a proof against your policy. \"Word of\" means that one node says so, without a proof. "
+                "Times are in UTC. The log records that you read."
+            }
+        }
+    }
+}

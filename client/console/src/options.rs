@@ -1,0 +1,74 @@
+//! What the console needs from the program that starts it.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use futures::future::BoxFuture;
+use proofline_proto::v1;
+use proofline_traces::Pseudonyms;
+use proofline_views::Connection;
+
+/// Where the console listens, and how a browser gets a session.
+#[derive(Clone, Debug)]
+pub struct LaunchOptions {
+    /// The directory of the launch file, which the browser must be able to read.
+    pub directory: PathBuf,
+    /// 0 for any.
+    pub port: u16,
+    pub starts_browser: bool,
+}
+
+pub struct ConsoleOptions {
+    pub connection: Connection,
+    /// The tenant to show first. The default is the first for which the profile has a role.
+    pub tenant: Option<String>,
+    /// Without one the console only reads.
+    pub signer: Option<SignerKey>,
+    /// The keys of imports, to find people by their own ids.
+    pub pseudonyms: Vec<Pseudonyms>,
+    /// The profile that commands use without `--profile`.
+    pub default_profile: Option<PathBuf>,
+    pub operations: Box<dyn Operations>,
+}
+
+/// An operator, and the file of their signing key.
+#[derive(Clone, Debug)]
+pub struct SignerKey {
+    pub operator_id: String,
+    pub file: PathBuf,
+}
+
+/// What the console does apart from reading. The CLI implements it, so both record, verify and retry these in the same way.
+pub trait Operations: Send + Sync {
+    /// Writes the result of a query to a new evidence file, even if it is empty, and verifies the file.
+    fn export_evidence(&self, query: v1::LineageQuestion, purpose: String, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>>;
+
+    /// Writes the proof of one entry to a new file, and verifies the file.
+    fn export_proof(&self, index: u64, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>>;
+
+    /// Submits a command that has all its signatures, and verifies that it is in the log.
+    fn submit(&self, command: v1::SignedCommand) -> BoxFuture<'_, Result<CommandOutcome>>;
+
+    /// Says what to do about an error, if that is known.
+    fn hint<'a>(&self, error: &'a anyhow::Error) -> Option<&'a str>;
+}
+
+/// The result of verifying an exported file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportStatus {
+    Verified,
+    /// It verifies, but may lack entries.
+    Incomplete,
+    ProvenWrong,
+    NotVerified,
+}
+
+/// A command that a node has acknowledged.
+#[derive(Clone, Debug)]
+pub struct CommandOutcome {
+    pub index: u64,
+    /// Whether it is proven to be in the log, and no node contradicted that.
+    pub is_verified: bool,
+    /// One line for each thing that happened.
+    pub message: String,
+}

@@ -1,0 +1,36 @@
+//! Routes each path to its screen.
+
+mod agent;
+mod approvals;
+mod cluster;
+mod decide;
+mod entry;
+mod incident;
+mod lineage;
+mod now;
+mod rules;
+mod search;
+mod second_signature;
+mod session;
+mod sessions;
+
+use crate::{context::RequestContext, view::ViewHandle};
+
+pub(crate) fn at(path: &str) -> Option<fn(RequestContext) -> ViewHandle> {
+    Some(match path {
+        "/" => ViewHandle::of::<now::NowScreen>,
+        "/incident" => ViewHandle::of::<incident::IncidentScreen>,
+        "/sessions" => ViewHandle::of::<sessions::SessionsScreen>,
+        "/session" => ViewHandle::of::<session::SessionScreen>,
+        "/entry" => ViewHandle::of::<entry::EntryScreen>,
+        "/lineage" => ViewHandle::of::<lineage::LineageScreen>,
+        "/agent" => ViewHandle::of::<agent::AgentScreen>,
+        "/approvals" => ViewHandle::of::<approvals::ApprovalsScreen>,
+        "/rules" => ViewHandle::of::<rules::RulesScreen>,
+        "/cluster" => ViewHandle::of::<cluster::ClusterScreen>,
+        "/search" => ViewHandle::of::<search::SearchScreen>,
+        "/decide" => ViewHandle::of::<decide::DecideScreen>,
+        "/command" => ViewHandle::of::<second_signature::CommandFileScreen>,
+        _ => return None,
+    })
+}

@@ -1,0 +1,164 @@
+//! Agents: the list, and one agent's owners, lifecycle stage and access review.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_client::{AccessReview, review_access};
+use proofline_proto::v1::{self, Dimension, TargetKind};
+use proofline_verifier::LogEntry;
+use proofline_views::{
+    self as views, Listing,
+    agent::{Agent, AgentList},
+    containment::ContainmentIndex,
+    registry::PurposeList,
+};
+
+use crate::{
+    containment_state::decide,
+    context::RequestContext,
+    html::{self, Tone, badge, panel, table, text, text_or, time, words},
+    layout::PageContent,
+    loadable::Loadable,
+    params::QueryParams,
+    trace::{self, LineageTrace},
+    view::{Screen, View},
+};
+
+#[derive(Default)]
+pub(super) struct AgentScreen {
+    agents: Loadable<AgentList>,
+    purposes: Loadable<PurposeList>,
+    containment: Loadable<ContainmentIndex>,
+    lineage: LineageTrace,
+}
+
+impl Screen for AgentScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        view.fill(|it| &mut it.agents, view.fetch(views::agent::list(&view.tenant, None, view.connection()))).await;
+        let Some(id) = view.query.get("id") else { return Ok(()) };
+        view.fill(|it| &mut it.containment, view.containment_index(&[view.target(TargetKind::Agent, id)], Listing::Active)).await;
+        view.fill(|it| &mut it.purposes, view.fetch(views::registry::purposes(&view.tenant, view.connection()))).await;
+        view.trace(
+            |it| &mut it.lineage,
+            &QueryParams::of("agent", id).and("direction", "none").and("depth", 0).and("from", view.query.text("from")),
+        )
+        .await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| it.lineage.add(view, entries));
+        view.update_containment(|it| (&mut it.containment, None), entries).await;
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let Some(id) = at.query.get("id") else {
+            return PageContent {
+                title: "Agents".to_owned(),
+                body: self.agents.panel("Registered or seen", |all| list(at, &all.agents)),
+                lines: vec![at.line("agent list")],
+            };
+        };
+        let review = html! {
+            form.fields action="/agent" {
+                (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant))) (at.field("Recorded from (UTC)", "from", "datetime-local", "")) button { "Review" }
+            }
+            (self.lineage.trouble())
+            (self.purposes.show(|declared| self.review(at, &review_access(self.lineage.entries.values(), &declared.declarations()))))
+        };
+        let body = html! {
+            div data-key="state" { (self.containment.state(at, &at.target(TargetKind::Agent, id), &self.lineage, Tone::Plain)) }
+            div.actions {
+                a.button href=(at.link("/sessions", "agent", id)) { "Its sessions" }
+                a.button href=(at.link("/lineage", "agent", id)) { "Lineage" }
+                (decide(at, "agent", id, "Contain"))
+            }
+            (self.agents.panel("Registration", |all| registration(at, all.get(id))))
+            (panel("Review: used against granted", self.lineage.basis(), review))
+        };
+        let lines = vec![at.line("agent list"), at.line("review access").operand(id).option("from", trace::time_option(&at.query, "from"))];
+        PageContent { title: format!("Agent {id}"), body, lines }
+    }
+}
+
+fn stage(agent: &Agent) -> Markup {
+    badge(
+        if matches!(agent.state(), v1::AgentState::Unregistered | v1::AgentState::Suspended) { Tone::Open } else { Tone::Plain },
+        words(agent.state()),
+    )
+}
+
+fn first_seen(at: &RequestContext, agent: &Agent) -> Markup {
+    agent.first_event().map_or_else(|| text_or("", "never"), |first| html! { (time(first.unix_ns)) ", entry " (at.entry(first.index)) })
+}
+
+fn list(at: &RequestContext, agents: &[Agent]) -> Markup {
+    let (shown, links) = at.pages("page", agents.len());
+    let rows = html! {
+        @for it in agents.get(shown).unwrap_or_default() {
+            tr {
+                td { (at.name(Dimension::Agent, &it.agent_id)) } td { (stage(it)) }
+                td { (text_or(&it.business_owner, "nobody")) } td { (text_or(&it.technical_owner, "nobody")) } td { (first_seen(at, it)) }
+            }
+        }
+    };
+    html! { (links) (table(&["Agent", "Stage", "Business owner", "Technical owner", "First seen"], "The node lists no agent for this tenant.", rows)) }
+}
+
+fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
+    let Some(it) = agent else { return html::empty("The node lists no such agent. Check the spelling and the tenant.") };
+    html! {
+        dl {
+            dt { "Stage" } dd { (stage(it)) }
+            dt { "Business owner" } dd { (text_or(&it.business_owner, "nobody")) }
+            dt { "Technical owner" } dd { (text_or(&it.technical_owner, "nobody")) }
+            dt { "Where to stop it" } dd { (text_or(&it.revocation_paths.join(" "), "not registered")) }
+            @if let Some(built) = &it.deployment { dt { "Deployment" } dd { (text(&built.repository)) " " (text(&built.revision)) } }
+            dt { "First seen" } dd { (first_seen(at, it)) }
+        }
+    }
+}
+
+impl AgentScreen {
+    fn review(&self, at: &RequestContext, review: &AccessReview) -> Markup {
+        let mut all = Vec::new();
+        let kinds = [
+            ("tool", &review.tools, &review.tools_not_granted, &review.tools_not_used),
+            ("resource", &review.resources, &review.resources_not_granted, &review.resources_not_used),
+        ];
+        for (kind, used, not_granted, not_used) in kinds {
+            let beyond: BTreeSet<_> = not_granted.iter().collect();
+            all.extend(beyond.iter().map(|name| (kind, *name, used.get(*name), Tone::Bad, "used, not granted")));
+            all.extend(not_used.iter().map(|name| (kind, name, None, Tone::Open, self.lineage.none("granted, not used"))));
+            all.extend(
+                used.iter()
+                    .filter(|(name, _)| !beyond.contains(name))
+                    .map(|(name, it)| (kind, name, Some(it), Tone::Plain, "used and granted")),
+            );
+        }
+        all.extend(
+            review.credentials_not_used.iter().map(|id| ("credential", id, None, Tone::Open, self.lineage.none("issued, not used"))),
+        );
+        let (shown, links) = at.pages("page", all.len());
+        let rows = html! {
+            @for (kind, name, used, tone, finding) in all.get(shown).unwrap_or_default() {
+                tr data-key={ (kind) (name) } {
+                    td { span.muted { (kind) } " " (text(name)) } td { (badge(*tone, finding)) } td { (html::number(used.map_or(0, |it| it.times))) }
+                    td { @if let Some(it) = used { (time(it.last.1)) ", entry " (at.entry(it.last.0.0)) } }
+                }
+            }
+        };
+        let purpose = |(id, it): (&String, &proofline_client::PurposeDeclared)| {
+            format!("{id}{}", if *it == proofline_client::PurposeDeclared::No { " (declared by nobody)" } else { "" })
+        };
+        html! {
+            p {
+                @match at.query.time("from") { Ok(Some(from)) => { "Since " (time(from)) ". " } _ => "Since the ledger began. " }
+                "Purposes in that time: " (text_or(&review.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
+                @if review.any_tool { "They grant any tool. " } @if review.any_resource { "They grant any resource. " } (self.purposes.basis())
+            }
+            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.lineage.none("No allowed call of this agent is in that time."), rows))
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Approvals: the pending requests, and one request with the form that approves or denies it.
+
+use anyhow::{Context as _, Result};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_verifier::{LogEntry, escape_json};
+use proofline_views::{
+    self as views, Listing, WithBasis,
+    action::is_blocked,
+    approval::{Approval, CallArguments, PendingApprovals, PendingCall},
+    containment::ContainmentIndex,
+    rules::RuleDescriptions,
+};
+
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, badge, note, panel, table, text, time},
+    layout::PageContent,
+    loadable::Loadable,
+    params::QueryParams,
+    sign,
+    trace::LineageTrace,
+    view::{Screen, View},
+};
+
+const EARLIER_SHOWN: usize = 10;
+
+/// Refetches the requests that new entries open or may resolve.
+pub(super) async fn follow<S: Screen>(
+    view: &View<S>,
+    part: fn(&mut S) -> &mut Loadable<PendingApprovals>,
+    entries: &[LogEntry],
+) -> Result<()> {
+    let affected = view.update(|screen| part(screen).get().map(|it| it.affected_by(entries))).unwrap_or_default();
+    let mut refetched = Vec::new();
+    for intent in affected {
+        refetched.extend(views::approval::find(intent, &view.tenant, Listing::All, view.connection()).await?.value);
+    }
+    view.update(|screen| part(screen).grow(entries.last().map_or(0, |it| it.index.0), |known| known.merge(refetched)));
+    Ok(())
+}
+
+pub(super) fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
+    let (shown, links) = at.pages("keys", requests.0.len());
+    let rows = html! {
+        @for (index, it) in requests.0.iter().skip(shown.start).take(shown.len()) {
+            tr data-key=(index) {
+                td {
+                    a href=(at.link("/approvals", "entry", index)) { (text(&it.call.tool)) }
+                    @if let Some(on) = it.intent.as_ref().and_then(|intent| intent.resources.first()) { " " small { (text(&on.uri)) } }
+                }
+                td { (at.name(Dimension::Agent, &it.agent_id)) " for " (at.person(it.requester.as_ref())) }
+                td { @if it.is_pending() { (time(it.asked_unix_ns)) } @else { span.muted { "no longer pending" } } }
+            }
+        }
+    };
+    html! { (links) (table(&["Call", "Requested by", "Since"], "No pending approvals.", rows)) }
+}
+
+#[derive(Default)]
+pub(super) struct ApprovalsScreen {
+    waiting: Loadable<PendingApprovals>,
+    /// The request as it was when its call was checked against its digest. This is what the form signs.
+    chosen: Option<Approval>,
+    words: RuleDescriptions,
+    containment: Loadable<ContainmentIndex>,
+    lineage: LineageTrace,
+}
+
+impl Screen for ApprovalsScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let Some(intent) = view.query.number("entry")? else {
+            view.fill(|it| &mut it.waiting, view.fetch(PendingApprovals::load(&view.tenant, view.connection()))).await;
+            return Ok(());
+        };
+        let one = async {
+            let WithBasis { value, basis } = views::approval::find(intent, &view.tenant, Listing::All, view.connection()).await?;
+            let request = value.with_context(|| format!("entry {intent} of this tenant has no approval request"))?;
+            Ok(WithBasis { value: PendingApprovals([(intent, request)].into()), basis })
+        };
+        view.fill(|it| &mut it.waiting, view.fetch(one)).await;
+        let Some(mut request) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
+        request.read_arguments(view.connection()).await?;
+        let words = RuleDescriptions::in_force(view.connection()).await;
+        let session = request.session_id.clone();
+        view.update(|it| (it.chosen, it.words) = (Some(request), words));
+        view.fill(|it| &mut it.containment, view.containment_index(&[view.target(TargetKind::Session, &session)], Listing::Active)).await;
+        if session.is_empty() {
+            return Ok(());
+        }
+        view.trace(|it| &mut it.lineage, &QueryParams::of("session", session).and("direction", "none").and("depth", 0)).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| it.lineage.add(view, entries));
+        view.update_containment(|it| (&mut it.containment, None), entries).await;
+        follow(view, |it| &mut it.waiting, entries).await
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let Some(request) = &self.chosen else {
+            let body = self.waiting.panel("Calls that wait", |it| list(at, it));
+            return PageContent { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
+        };
+        let call = &request.call;
+        let now = self.waiting.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
+        let answer = if now.is_pending() {
+            form(at, request, call)
+        } else {
+            note(Tone::Plain, format!("This call no longer waits: {}.", now.state()))
+        };
+        let body = html! {
+            p.lead { (at.name(Dimension::Agent, &request.agent_id)) " asks to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
+            div.columns { (self.waiting.panel("The exact call", |_| self.call(at, request, call))) (panel("Your answer", html! {}, answer)) }
+            @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
+        };
+        let line = |command| at.line(command).operand(request.intent_index);
+        let lines = vec![
+            line("approval show"),
+            line("approval grant").option("reason", "REASON"),
+            line("approval deny").option("reason", "REASON"),
+        ];
+        PageContent { title: format!("Approval of entry {}", request.intent_index), body, lines }
+    }
+}
+
+impl ApprovalsScreen {
+    fn call(&self, at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
+        let intent = request.intent.clone().unwrap_or_default();
+        html! {
+            dl {
+                dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
+                dt { "Arguments" }
+                dd { @if let CallArguments::Verified(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
+                @for resource in &intent.resources {
+                    dt { "Resource" }
+                    dd { (at.name(Dimension::Resource, &resource.uri)) @if resource.classification != 0 { " (" (html::words(resource.classification())) ")" } }
+                }
+                @if intent.requested_records > 0 { dt { "Records" } dd { (html::number(intent.requested_records)) } }
+                @if intent.egress != 0 { dt { "Egress" } dd { (html::words(intent.egress())) } }
+                @if !intent.declared_purpose.is_empty() { dt { "Purpose" } dd { (text(&intent.declared_purpose)) } }
+                @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) } }
+                @for rule in &request.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
+                dt { "Asked" } dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
+                dt { "Digest" }
+                dd {
+                    code { (hex::encode(&request.action_digest)) }
+                    @if request.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call." } }
+                }
+            }
+            details {
+                summary { "Every field of the call" }
+                pre { (escape_json(&format!("{:#}", proofline_forms::to_json("ActionIntent", &intent).unwrap_or_default()))) }
+            }
+        }
+    }
+
+    fn session(&self, at: &RequestContext, id: &str) -> Markup {
+        let actions = || self.lineage.actions().rev();
+        let rows = html! { @for action in actions().take(EARLIER_SHOWN) { (self.lineage.row(at, &action, false)) } };
+        let known = html! {
+            (self.containment.state(at, &at.target(TargetKind::Session, id), &self.lineage, Tone::Plain))
+            (self.lineage.trouble())
+            p { (self.lineage.total(actions().count(), "action")) ", of which the ledger did not allow " (actions().filter(|it| is_blocked(it.entry)).count()) ". The newest:" }
+            (table(&["Entry", "Time", "Action", "Verdict", "Outcome"], self.lineage.none("The session has no action."), rows))
+        };
+        panel("What is known about the session", self.lineage.basis(), known)
+    }
+}
+
+/// Pretty-prints JSON, unless parsing would change it (a duplicate key, or a rounded number).
+fn laid_out(exact: &str) -> String {
+    let json = serde_json::from_str::<serde_json::Value>(exact).ok().filter(|json| format!("{json}") == exact);
+    json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
+}
+
+fn form(at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
+    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = request.clone();
+    let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
+    let beside = html! {
+        fieldset {
+            legend { "The answer holds for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet gets a message." }
+            @for (value, label) in [("approve", "Approve this call, once"), ("deny", "Deny this call")] {
+                label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
+            }
+        }
+        @if let CallArguments::Unavailable(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
+    };
+    sign::form(at, Some(&action), beside, "Sign the answer")
+}

@@ -1,0 +1,173 @@
+//! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees everything except node status.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_ledger::limits::EVENTS_PER_HOUR_DEFAULT;
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::VerifiedCheckpoint;
+use proofline_views::{
+    self as views, Basis,
+    clock::{SECOND_NS, now_ns},
+    cluster::ClusterStatus,
+    collector::CollectorActivity,
+    outlet::OutletList,
+};
+
+use crate::{
+    context::RequestContext,
+    forecast,
+    html::{self, Tone, badge, note, panel, table, text, text_or, time},
+    layout::PageContent,
+    loadable::{Loadable, PageError},
+    shell::CommandLine,
+    view::{Screen, View},
+};
+
+#[derive(Default)]
+pub(super) struct ClusterScreen {
+    loaded_unix_s: u64,
+    status: Loadable<ClusterStatus>,
+    checkpoints: BTreeMap<String, Result<VerifiedCheckpoint, PageError>>,
+    cosigners: Vec<String>,
+    outlets: Loadable<OutletList>,
+    collectors: Loadable<Vec<CollectorActivity>>,
+}
+
+impl Screen for ClusterScreen {
+    const IS_LIVE: bool = false;
+
+    async fn load(view: &View<Self>) -> Result<()> {
+        let (connection, policy) = (&view.connection().with_short_timeout(), &view.connection().policy()?);
+        view.update(|it| {
+            (it.loaded_unix_s, it.cosigners) = (now_ns() / SECOND_NS, policy.witnesses().map(|(name, _)| name.to_owned()).collect())
+        });
+        let nodes: Vec<_> = (0..connection.client.links().len()).filter_map(|position| connection.client.pinned(position)).collect();
+        let checkpoints = nodes.into_iter().map(|node| async move {
+            let checked = async {
+                let note = node.checkpoint().await?;
+                connection.compare(&note).await?;
+                anyhow::Ok(node.trusted(policy, &note).await?)
+            };
+            let checked = checked.await.map_err(|error| view.error(&error));
+            view.update(|it| it.checkpoints.insert(node.link().endpoint().to_owned(), checked));
+        });
+
+        tokio::join!(
+            futures::future::join_all(checkpoints),
+            view.fill(|it| &mut it.status, view.fetch(views::cluster::status(connection))),
+            view.fill(|it| &mut it.outlets, view.fetch(views::outlet::list(&view.tenant, connection))),
+            view.fill(|it| &mut it.collectors, view.fetch(CollectorActivity::load(&view.tenant, view.connection()))),
+        );
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let verified = html! { span.basis { "Verified against your policy at " (time(self.loaded_unix_s * SECOND_NS)) } };
+        let body = html! {
+            div.columns { (panel("Checkpoint at each node", verified.clone(), self.checkpoints())) (panel("Cosigners and witnesses", verified, self.witnesses())) }
+            (self.status.panel("Nodes", nodes))
+            (self.outlets.panel("Outlets", outlets))
+            (self.collectors.panel("Collectors and quotas", |it| quotas(at, it)))
+        };
+        let lines = vec![
+            CommandLine::new("evidence checkpoint"),
+            CommandLine::new("cluster status"),
+            at.line("cluster outlet list"),
+            at.line("access collector list"),
+        ];
+        PageContent { title: "Cluster".to_owned(), body, lines }
+    }
+}
+
+impl ClusterScreen {
+    fn age(&self, unix_s: u64) -> String {
+        html::duration(self.loaded_unix_s.saturating_sub(unix_s) * SECOND_NS)
+    }
+
+    fn checkpoints(&self) -> Markup {
+        let rows = html! {
+            @for (node, checked) in &self.checkpoints {
+                tr data-key=(node) {
+                    td.tight { (html::node(node)) }
+                    @match checked {
+                        Ok(it) => {
+                            td { (html::basis(&Basis::Verified { size: it.size.0 })) }
+                            td { @if let Some(unix_s) = it.cosigners.iter().map(|by| by.unix_s).min() { (self.age(unix_s)) } }
+                        }
+                        Err(problem) => td colspan="2" { (problem) },
+                    }
+                }
+            }
+        };
+        table(&["Node", "Checkpoint", "Age"], "Asking…", rows)
+    }
+
+    fn witnesses(&self) -> Markup {
+        let newest = self.checkpoints.values().flatten().max_by_key(|it| (it.size, it.cosigners.len()));
+        let rows = html! {
+            @for name in &self.cosigners {
+                tr {
+                    td { (text(name)) }
+                    td {
+                        @match newest.map(|it| it.cosigners.iter().find(|by| by.name == *name)) {
+                            Some(Some(by)) => { "cosigned it " (self.age(by.unix_s)) " ago" }
+                            Some(None) => (badge(Tone::Open, "has not cosigned it")),
+                            None => span.muted { "not known" },
+                        }
+                    }
+                }
+            }
+        };
+        table(&["Named in your policy", "The newest checkpoint"], "Your policy names no cosigner.", rows)
+    }
+}
+
+fn nodes(report: &ClusterStatus) -> Markup {
+    let cluster = &report.status;
+    let rows = html! { @for node in &cluster.nodes { tr { @for cell in views::cluster::row(node) { td { (text(&cell)) } } } } };
+    html! {
+        @for trouble in report.problems() { (note(Tone::Bad, text(&trouble))) }
+        p { (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node")) " may still fail. Term " (cluster.term) ", apply version " (text(&views::cluster::version(cluster))) "." }
+        (table(&["Node", "Role", "Address", "Entries", "Checkpoint", "Raft log", "Clock", "Version", "Error"], "", rows))
+    }
+}
+
+fn outlets(all: &OutletList) -> Markup {
+    let rows = html! {
+        @for it in &all.outlets {
+            @let [id, _, kind, endpoint, _, waiting, last] = views::outlet::row(it);
+            tr {
+                @for cell in [id, kind, endpoint, waiting, last.to_lowercase()] { td { (text(&cell)) } }
+                td {
+                    @if it.state() == v1::OutletState::Active { "active " } (forecast::trouble(it))
+                    @if it.dropped > 0 { (badge(Tone::Bad, format!("{} dropped", it.dropped))) }
+                }
+            }
+        }
+    };
+    table(&["Outlet", "Kind", "Endpoint", "Waiting", "Last delivery", "State"], "The node lists no outlet for this tenant.", rows)
+}
+
+fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
+    let rows = html! {
+        @for it in collectors {
+            @let quota = Some(it.registration.events_per_hour).filter(|own| *own > 0).unwrap_or(EVENTS_PER_HOUR_DEFAULT);
+            tr {
+                td { (at.name(Dimension::Collector, &it.registration.collector_id)) } td { (last_entry(it)) }
+                td { (html::number(it.count.recent)) @if it.count.recent >= quota - quota / 5 { " " (badge(Tone::Open, "near its quota")) } }
+                td { (html::number(quota)) }
+            }
+        }
+    };
+    table(
+        &["Collector", "Last entry", "Entries in this hour", "Events allowed per hour"],
+        "The node lists no collector for this tenant.",
+        rows,
+    )
+}
+
+pub(super) fn last_entry(collector: &CollectorActivity) -> Markup {
+    if collector.count.last_unix_ns == 0 { text_or("", "none") } else { time(collector.count.last_unix_ns) }
+}

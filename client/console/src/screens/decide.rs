@@ -1,0 +1,268 @@
+//! The preview of a command: affected sessions, outlet messages, and the form that signs it.
+
+use anyhow::{Result, bail};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_verifier::{LogEntry, dimension_name};
+use proofline_views::{
+    self as views, Listing, containment::ContainmentIndex, lineage::target_key, outlet::OutletList, session::seal_warning,
+};
+
+use crate::{
+    context::RequestContext,
+    forecast,
+    html::{self, Tone, note, panel, text},
+    layout::PageContent,
+    loadable::Loadable,
+    params::QueryParams,
+    sign,
+    trace::{self, LineageTrace},
+    view::{Screen, View},
+};
+
+#[derive(Default)]
+pub(super) struct DecideScreen {
+    action: Option<Action>,
+    preview: CommandPreview,
+}
+
+/// The effect that a command would have on the current ledger state.
+#[derive(Default)]
+pub(super) struct CommandPreview {
+    containment: Loadable<ContainmentIndex>,
+    outlets: Loadable<OutletList>,
+    lineage: LineageTrace,
+    warning: Option<String>,
+}
+
+/// A screen with a preview.
+pub(super) trait PreviewScreen: Screen {
+    fn preview(&mut self) -> &mut CommandPreview;
+}
+
+impl PreviewScreen for DecideScreen {
+    fn preview(&mut self) -> &mut CommandPreview {
+        &mut self.preview
+    }
+}
+
+fn action(at: &RequestContext) -> Result<Action> {
+    use v1::ContainmentAction as Do;
+    let (id, incident_id, tenant_id) = (at.query.needed("id")?, at.query.text("incident").to_owned(), at.tenant.clone());
+    let contain = |kind, action: Do| {
+        Action::Contain(v1::Contain {
+            target: Some(at.target(kind, id)),
+            action: action.into(),
+            incident_id: incident_id.clone(),
+            ..Default::default()
+        })
+    };
+    let number = || at.query.number("id").map(Option::unwrap_or_default);
+    Ok(match at.query.needed("do")? {
+        "revoke" => contain(TargetKind::Session, Do::RevokeSession),
+        "suspend" => contain(TargetKind::Session, Do::SuspendSession),
+        "agent" => contain(TargetKind::Agent, Do::QuarantineAgent),
+        "credential" => contain(TargetKind::Credential, Do::RevokeCredential),
+        "release" => Action::Release(v1::Release { containment_id: number()?, incident_id, ..Default::default() }),
+        "seal" => Action::SealSession(v1::SealSession { tenant_id, session_id: id.to_owned(), ..Default::default() }),
+        "incident" => {
+            let (incident_id, severity) = (format!("containment-{}", number()?), v1::Severity::High.into());
+            Action::OpenIncident(v1::OpenIncident {
+                tenant_id,
+                incident_id,
+                severity,
+                containment_ids: vec![number()?],
+                ..Default::default()
+            })
+        }
+        _ => bail!("the console makes no such command"),
+    })
+}
+
+impl Screen for DecideScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let action = action(view)?;
+        view.update(|it| it.action = Some(action.clone()));
+        CommandPreview::load(view, &action).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| it.preview.lineage.add(view, entries));
+        view.update_containment(CommandPreview::parts, entries).await;
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let Some(action) = &self.action else { return PageContent { title: "Sign a command".to_owned(), ..PageContent::default() } };
+        let (deed, id) = (at.query.text("do"), at.query.text("id"));
+        let line = |command| at.line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
+        let (title, button, line) = match (deed, action) {
+            (_, Action::OpenIncident(it)) => {
+                let line = at.line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
+                ("Open an incident for containment", "Sign and open", line)
+            }
+            ("revoke", _) => ("Revoke session", "Sign and contain", line("contain revoke")),
+            ("suspend", _) => ("Suspend session", "Sign and contain", line("contain suspend")),
+            ("agent", _) => ("Contain agent", "Sign and contain", line("contain agent")),
+            ("credential", _) => ("Contain credential", "Sign and contain", line("contain credential")),
+            ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
+            _ => ("Release containment", "Sign, and make the file", line("contain release").option("sign-to", "release.command")),
+        };
+        let instead = |deed, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "slip", "view"]).and("do", deed))) { (label) } };
+        let beside = html! {
+            p.muted {
+                @match action {
+                    Action::Contain(_) => "It takes effect at once. A release takes two responders.",
+                    Action::Release(_) => "A release takes two responders. You get a file for the second one.",
+                    _ => "It takes effect at once.",
+                }
+                @if deed == "revoke" { (instead("suspend", "Suspend it instead")) } @else if deed == "suspend" { (instead("revoke", "Revoke it instead")) }
+            }
+        };
+        let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), beside, button));
+        let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
+        PageContent { title: format!("{title} {id}"), body, lines: vec![line] }
+    }
+}
+
+impl CommandPreview {
+    pub(super) async fn load<S: PreviewScreen>(view: &View<S>, action: &Action) -> Result<()> {
+        let subjects = match action {
+            Action::Contain(it) => Vec::from_iter(it.target.clone()),
+            Action::Release(_) => Vec::new(),
+            Action::SealSession(it) => {
+                view.fill(
+                    |it| &mut it.preview().warning,
+                    seal_warning(&view.session(&it.session_id), &view.connection().with_short_timeout()),
+                )
+                .await;
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        view.fill(|it| &mut it.preview().containment, view.containment_index(&subjects, Listing::All)).await;
+        let target = view.update(|it| it.preview().change(view, action)?.targets.into_iter().next());
+        let traced = async {
+            let Some((dimension, value)) = target.as_ref().and_then(traced_key) else { return Ok(()) };
+            view.trace(
+                |it| &mut it.preview().lineage,
+                &trace::below(QueryParams::of(dimension_name(dimension), value)).and("kind", "session"),
+            )
+            .await
+        };
+        tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.fetch(views::outlet::list(&view.tenant, view.connection()))))
+            .0?;
+        view.update_containment(Self::parts, &[]).await;
+        Ok(())
+    }
+
+    fn parts<S: PreviewScreen>(screen: &mut S) -> (&mut Loadable<ContainmentIndex>, Option<&LineageTrace>) {
+        let preview = screen.preview();
+        (&mut preview.containment, Some(&preview.lineage))
+    }
+
+    /// The change that the ledger would record.
+    fn change(&self, at: &RequestContext, action: &Action) -> Option<v1::Containment> {
+        let (change, action, targets) = match action {
+            Action::Contain(it) => {
+                let main = it.target.clone()?;
+                let along =
+                    self.lineage.sessions.get(&main.id).filter(|_| takes_identities(at, it)).into_iter().flat_map(|run| &run.credentials);
+                (
+                    v1::ContainmentChange::Began,
+                    it.action,
+                    [main].into_iter().chain(along.map(|id| at.target(TargetKind::Credential, id))).collect(),
+                )
+            }
+            Action::Release(it) => self
+                .containment
+                .get()?
+                .get(it.containment_id)
+                .map(|case| (v1::ContainmentChange::Released, case.action, case.targets.clone()))?,
+            _ => return None,
+        };
+        Some(v1::Containment { change: change.into(), action, targets, ..Default::default() })
+    }
+
+    /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of sessions never delays a containment.
+    pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
+        match action {
+            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Loadable::Loading) => {
+                Some(html::empty("Asking what this would do…"))
+            }
+            Action::Release(it) => match self.containment.get().and_then(|known| known.get(it.containment_id)) {
+                Some(case) => (!case.is_in_force()).then(|| note(Tone::Open, "This containment is released already.")),
+                None => Some(self.containment.show(|_| {
+                    note(
+                        Tone::Open,
+                        "The node lists no such containment for this tenant, so the console cannot show what a release would do.",
+                    )
+                })),
+            },
+            _ => None,
+        }
+    }
+
+    pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Markup {
+        let change = self.change(at, action).unwrap_or_default();
+        let Some(target) = change.targets.first() else { return self.in_words(action) };
+        let tree = self.lineage.tree(|id, run| match target.kind() {
+            TargetKind::Session => id == target.id,
+            TargetKind::Agent => run.agent == target.id,
+            _ => run.credentials.contains(&target.id),
+        });
+        let is_traced = traced_key(target).is_some();
+        let hit = html! {
+            @if let Action::Contain(it) = action { (self.containing(at, it, target)) } @else {
+                p { "The containment ends for " @for (place, it) in change.targets.iter().enumerate() { @if place > 0 { ", " } (at.named_target(it)) } ". "
+                    "Sessions below it may act again, also those that begin later. Other containments stay in force. " (self.containment.basis()) }
+            }
+            @if is_traced {
+                (self.lineage.trouble())
+                h3 { (self.lineage.total(tree.len(), "session")) }
+                (self.containment.sessions(at, &self.lineage, &tree, "No session is in the log for it. Check the spelling."))
+            }
+        };
+        html! {
+            (self.outlets.panel("What each outlet will be told", |all| self.containment.show(|known| forecast::forecast(all, &change, known.session(&target.id)))))
+            (panel("What is hit now", if is_traced { self.lineage.basis() } else { html! {} }, hit))
+        }
+    }
+
+    fn containing(&self, at: &RequestContext, command: &v1::Contain, target: &v1::Target) -> Markup {
+        html! {
+            p { "The ledger will deny every event of " (at.named_target(target)) ", and of every session below it. " strong { "What begins below it later is hit too." } }
+            @if takes_identities(at, command) {
+                (note(Tone::Open, "Its credentials and agent instances are contained with it, in every other session too."))
+            } @else if let Some(run) = self.lineage.sessions.get(&target.id).filter(|it| target.kind() == TargetKind::Session && !it.credentials.is_empty()) {
+                p { "Other sessions can still use its credentials:" @for id in &run.credentials { " " (at.name(Dimension::Credential, id)) } }
+            }
+        }
+    }
+
+    fn in_words(&self, action: &Action) -> Markup {
+        let does = match action {
+            Action::SealSession(_) => {
+                "The ledger rejects every later event of the session, so its evidence is final. A seal cannot be undone, and stops no agent."
+            }
+            Action::OpenIncident(_) => {
+                "The incident gets the severity high. Its clock starts: 24 hours to contain and preserve, 72 to scope, classify and revoke."
+            }
+            _ => return html! {},
+        };
+        panel(
+            "What it does",
+            html! {},
+            html! { p { (does) } @if let Some(warning) = &self.warning { (note(Tone::Open, text(&html::sentence(warning)))) } },
+        )
+    }
+}
+
+/// The lineage key that leads to exactly the sessions of a target.
+fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
+    target_key(target).filter(|_| matches!(target.kind(), TargetKind::Session | TargetKind::Agent | TargetKind::Credential))
+}
+
+fn takes_identities(at: &RequestContext, command: &v1::Contain) -> bool {
+    command.target.as_ref().is_some_and(|it| it.kind() == TargetKind::Session) && (command.with_identities || at.roles.apply_version < 2)
+}

@@ -1,0 +1,337 @@
+//! Incident: the triggering event, containment state, blast radius, and the buttons that contain it.
+
+mod effect;
+mod reach;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use anyhow::{Context as _, Result};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_verifier::{LogEntry, dimension_name};
+use proofline_views::{
+    self as views, Listing,
+    action::is_blocked,
+    clock::HOUR_NS,
+    containment::{Containment, ContainmentEffect, ContainmentIndex},
+    entry::{command_of, happened, session_of},
+    incident::{Incident, IncidentList},
+    lineage::target_key,
+    outlet::OutletList,
+    rules::RuleDescriptions,
+};
+
+use crate::{
+    containment_state::decide,
+    context::RequestContext,
+    export,
+    html::{self, Tone, panel, table, text, time, words},
+    layout::PageContent,
+    loadable::Loadable,
+    params::QueryParams,
+    trace::{self, LineageTrace},
+    view::{Screen, View},
+};
+
+const ACTIONS_SHOWN: usize = 20;
+/// Containments whose effects the page shows. Each of the others has a page of its own.
+const EFFECTS_MAX: usize = 3;
+
+#[derive(Default)]
+pub(super) struct IncidentScreen {
+    /// The subjects of the page: the session of an event, or the targets of containments.
+    subjects: Vec<v1::Target>,
+    /// The verified entry that the link names, or that caused the containment.
+    cause: Option<LogEntry>,
+    incidents: Loadable<IncidentList>,
+    containment: Loadable<ContainmentIndex>,
+    outlets: Loadable<OutletList>,
+    effects: BTreeMap<u64, Loadable<ContainmentEffect>>,
+    words: RuleDescriptions,
+    lineage: LineageTrace,
+}
+
+impl Screen for IncidentScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let connection = view.connection();
+        tokio::join!(
+            view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, Listing::All, connection))),
+            view.fill(|it| &mut it.words, RuleDescriptions::in_force(connection)),
+        );
+        let found = async {
+            let known = ContainmentIndex::load(&view.tenant, &[], Listing::All, connection).await?.value;
+            let (subjects, cause) = subjects(view, &known).await?;
+            view.update(|it| (it.subjects, it.cause) = (subjects.clone(), cause));
+            known.track(&subjects, connection).await
+        };
+        view.fill(|it| &mut it.containment, view.fetch(found)).await;
+        let traced = async {
+            let Some(question) = view.read(Self::question) else { return Ok(()) };
+            view.trace(|it| &mut it.lineage, &question).await
+        };
+        tokio::join!(traced, effects(view), view.fill(|it| &mut it.outlets, view.fetch(views::outlet::list(&view.tenant, connection)))).0?;
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[]).await;
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| it.lineage.add(view, entries));
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries).await;
+        if entries.iter().any(views::incident::is_changed_by) {
+            view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, Listing::All, view.connection()))).await;
+        }
+        if entries.iter().any(|it| it.event.is_none() || is_blocked(it)) {
+            effects(view).await;
+        }
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let (incident, question) = (self.incident(at), self.question());
+        let title = match (incident, self.subjects.first()) {
+            (Some(it), _) => format!("Incident: {}", it.title),
+            (None, Some(it)) => format!("Incident: {} {}", words(it.kind()), if it.id.is_empty() { &it.tenant_id } else { &it.id }),
+            (None, None) => "Incident".to_owned(),
+        };
+        let body = self.containment.show(|_| {
+            html! {
+                div.lead data-key="lead" { (self.sentence(at)) }
+                (self.clock(at))
+                div data-key="state" {
+                @let linked = incident.iter().flat_map(|it| &it.containments).filter_map(|id| self.containment.get()?.get(*id)?.subject());
+                @for subject in self.subjects.iter().chain(linked.filter(|it| !self.subjects.contains(it))) {
+                    (self.containment.state(at, subject, &self.lineage, Tone::Bad))
+                }
+                (self.left_out(at))
+            }
+                div.actions data-key="actions" {
+                    @if let Some(question) = &question { (export::button(at, question, "Export the evidence")) }
+                    (self.buttons(at))
+                }
+                @for (case, effect) in self.cases().into_iter().filter_map(|case| Some((case, self.effects.get(&case.containment_id)?))) {
+                    @let session = case.subject().and_then(|target| self.containment.get()?.session(&target.id));
+                    (effect.panel(&format!("Since containment {}", case.containment_id), |it| effect::show(at, it, case, session, &self.outlets)))
+                }
+                @if question.is_some() { (self.lineage.trouble()) (self.below(at)) }
+            }
+        });
+        let mut lines = vec![at.line("contain list")];
+        lines.extend(incident.map(|_| at.line("incident list --closed")));
+        lines.extend(self.effects.keys().map(|id| at.line("contain effect").operand(id)));
+        lines.extend(question.iter().flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]));
+        PageContent { title, body, lines }
+    }
+}
+
+/// Resolves the page's URL to its subjects and causing entry.
+async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
+    let cases: Vec<&Containment> = if let Some(index) = view.query.number("entry")? {
+        let entry = match views::entry::verified(index, view.connection()).await {
+            Ok(proven) => proven.value.entry,
+            // A role for one tenant cannot read the entry of a kill switch for all tenants. That entry directly follows its command.
+            Err(error) => {
+                let mut of_all = known.containments.iter().filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
+                return Ok((
+                    of_all.find(|it| [it.cause_index + 1, it.released_by_index + 1].contains(&index)).ok_or(error)?.targets.clone(),
+                    None,
+                ));
+            }
+        };
+        match (&entry.body, command_of(&entry)) {
+            (v1::entry_core::Body::Containment(change), _) => {
+                vec![known.get(change.containment_id).context("the node does not list this containment for this tenant")?]
+            }
+            (_, Some(Action::Contain(it))) => return Ok((Vec::from_iter(it.target), Some(entry))),
+            _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
+        }
+    } else if let Some(id) = view.query.number("containment")? {
+        vec![known.get(id).with_context(|| format!("the node lists no containment {id} for this tenant"))?]
+    } else if let Some(session) = view.query.get("session") {
+        return Ok((vec![view.target(TargetKind::Session, session)], None));
+    } else {
+        let id = view.query.needed("id")?;
+        let incidents = view.read(|it| it.incident(view).and(it.incidents.get()).cloned()).context("this tenant has no such incident")?;
+        incidents.containments_of(id, &known.containments).collect()
+    };
+    let mut subjects = Vec::new();
+    for target in cases.iter().filter_map(|it| it.subject()) {
+        if !subjects.contains(target) {
+            subjects.push(target.clone());
+        }
+    }
+    // The cause is optional: it may be in a log that no node serves.
+    let cause = if let Some(first) = cases.first() {
+        views::entry::verified(first.cause_index, view.connection()).await.ok().map(|it| it.value.entry)
+    } else {
+        None
+    };
+    Ok((subjects, cause))
+}
+
+fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
+    let event =
+        entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is no event or containment of this tenant")?;
+    let agent = || Some(at.target(TargetKind::Agent, &event.attribution.as_ref()?.agent.as_ref()?.agent_id));
+    entry
+        .session
+        .as_ref()
+        .map(|it| at.target(TargetKind::Session, &it.session_id))
+        .or_else(agent)
+        .context("the event names no session and no agent")
+}
+
+/// Fetches the new entries that followed each containment.
+async fn effects(view: &View<IncidentScreen>) {
+    let ids: Vec<u64> = view.read(|it| it.cases().iter().rev().take(EFFECTS_MAX).map(|case| case.containment_id).collect());
+    for id in ids {
+        let known = view.update(|it| it.effects.entry(id).or_default().get().cloned()).unwrap_or_default();
+        let effect = view.fetch(known.update(id, &view.tenant, view.connection(), drop)).await;
+        view.update(|it| it.effects.insert(id, effect));
+    }
+}
+
+impl IncidentScreen {
+    fn question(&self) -> Option<QueryParams> {
+        let keys: BTreeSet<_> = self.subjects.iter().filter_map(target_key).collect();
+        let asked = keys.iter().fold(QueryParams::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
+        // A server has no descendants: the sessions that used it are found upwards.
+        (!keys.is_empty()).then(|| if asked.get("server").is_some() { asked } else { trace::below(asked) })
+    }
+
+    fn cases(&self) -> Vec<&Containment> {
+        self.containment.get().map_or_else(Vec::new, |known| known.concerning(&self.subjects))
+    }
+
+    fn incident(&self, at: &RequestContext) -> Option<&Incident> {
+        let cases = self.cases();
+        self.incidents.get()?.opened().find(|it| match at.query.get("id") {
+            Some(id) => it.incident_id == id,
+            None => cases.iter().any(|case| it.containments.contains(&case.containment_id)),
+        })
+    }
+
+    /// The triggering event: the cause, or else the first event with the most severe finding in the day before the cause or the last event.
+    fn alarm(&self) -> Option<&LogEntry> {
+        let proven = self.lineage.entries.values().filter(|it| it.event.is_some() && self.lineage.basis_of(it.index.0).is_verified());
+        let end = self.cause.as_ref().or_else(|| proven.clone().next_back())?.committed_unix_ns;
+        let recent = proven.filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
+        // Any event of a session identifies its actor. An agent or a credential serves many.
+        let is_of_sessions = self.subjects.iter().all(|it| it.kind() == TargetKind::Session);
+        let telling = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
+        self.cause
+            .as_ref()
+            .filter(|it| it.event.is_some())
+            .or_else(|| telling.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
+    }
+
+    fn sentence(&self, at: &RequestContext) -> Markup {
+        let Some(alarm) = self.alarm() else {
+            return match self.subjects.first() {
+                Some(subject) => html! { "This is about " (at.named_target(subject)) "." },
+                None => html! { "No containment is linked to this incident yet." },
+            };
+        };
+        let by = alarm.event.as_ref().and_then(|it| it.attribution.clone()).unwrap_or_default();
+        html! {
+            @if let Some(found) = finding(alarm) { (html::severity(found.severity())) " " }
+            (at.name(Dimension::Agent, &by.agent.unwrap_or_default().agent_id)) ", acting for " (at.person(by.initiator.as_ref()))
+            @if let Some(found) = finding(alarm) {
+                ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at " (time(happened(alarm))) " with " (html::what(alarm)) ". "
+                strong { (text(self.words.of(&found.rule_id))) }
+            } @else { ", acted at " (time(happened(alarm))) "." }
+            " " span.basis { "Proven: entry " (at.entry(alarm.index.0)) }
+        }
+    }
+
+    fn clock(&self, at: &RequestContext) -> Markup {
+        let incident = self.incident(at);
+        let opened = incident.and_then(Incident::opened).map(|it| it.at_unix_ns);
+        let Some(start) = opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns)) else { return html! {} };
+        let stages = [
+            (24, "contain and preserve", v1::IncidentStage::Preserved),
+            (72, "scope, classify and revoke", v1::IncidentStage::CredentialsRevoked),
+        ];
+        html! {
+            p.clock data-key="clock" {
+                @for (hours, task, stage) in stages {
+                    @let is_done = incident.is_some_and(|it| it.has_reached(stage));
+                    span { (hours) " hours to " (task) ": " strong { @if is_done { "done" } @else { (html::due(start + hours * HOUR_NS)) } } }
+                }
+                @match incident {
+                    Some(it) => span { "Stage: " @if let Some(stage) = it.stage() { strong { (words(stage)) } } " " (self.incidents.basis()) },
+                    None => span.muted { "Counted from " (time(start)) ": no incident is open." },
+                }
+            }
+        }
+    }
+
+    /// Lists the credentials and instances that a contained session used and that still work in other sessions.
+    fn left_out(&self, at: &RequestContext) -> Markup {
+        let is_free = |target: &v1::Target| self.containment.get().is_some_and(|known| known.state_of(target).is_contained() != Some(true));
+        html! {
+            @for case in self.cases().into_iter().filter(|it| it.is_in_force()) {
+                @let free: Vec<_> = case.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions))).collect();
+                @if case.incomplete || !free.is_empty() {
+                    (html::note(Tone::Open, html! {
+                        strong { "Not contained with it: " }
+                        @for (target, others) in free { (at.named_target(target)) ", seen in " (html::count(others, "other session")) ". " }
+                        @if case.incomplete { "It showed more credentials and instances than the ledger keeps." }
+                    }))
+                }
+            }
+        }
+    }
+
+    /// Offers to contain the session, the agent and the credential of the event, unless they are contained.
+    fn buttons(&self, at: &RequestContext) -> Markup {
+        let by = self.alarm().and_then(|it| it.event.as_ref()?.attribution.clone()).unwrap_or_default();
+        let named = |kind, otherwise: String| {
+            self.subjects.iter().find(|it| it.kind() == kind).cloned().unwrap_or_else(|| at.target(kind, &otherwise))
+        };
+        let session = named(TargetKind::Session, self.alarm().map(session_of).unwrap_or_default().to_owned());
+        let credential =
+            by.credential.map(|it| it.credential_id).or_else(|| self.lineage.sessions.get(&session.id)?.credentials.first().cloned());
+        let offers = [
+            ("revoke", session, "Contain the session and all below"),
+            ("agent", named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id), "Contain the agent"),
+            ("credential", named(TargetKind::Credential, credential.unwrap_or_default()), "Contain the credential"),
+        ];
+        let in_force: Vec<_> = self.cases().into_iter().filter(|it| it.is_in_force()).collect();
+        let is_held = |target| self.containment.get().is_some_and(|known| known.in_force().any(|it| it.targets.contains(target)));
+        html! {
+            @for (deed, target, label) in &offers {
+                @if target.id.is_empty() || is_held(target) {
+                    button disabled title=(if target.id.is_empty() { "The events name none" } else { "It is contained already" }) { (label) }
+                } @else { (decide(at, deed, &target.id, label)) }
+            }
+            @for case in &in_force { (decide(at, "release", case.containment_id, format!("Release containment {}", case.containment_id))) }
+            @if let (None, Some(case), 2..) = (self.incident(at), in_force.first(), at.roles.apply_version) {
+                (decide(at, "incident", case.containment_id, "Open an incident"))
+            }
+        }
+    }
+
+    fn below(&self, at: &RequestContext) -> Markup {
+        let lineage = &self.lineage;
+        let tree =
+            lineage.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above().any(|it| lineage.sessions.contains_key(it)));
+        let rows = html! { @for action in lineage.actions().rev().take(ACTIONS_SHOWN) { (lineage.row(at, &action, true)) } };
+        html! {
+            div.columns.uneven data-key="below" {
+                (panel("How far it got", lineage.basis(), reach::reach(at, lineage)))
+                (panel("What runs below it", lineage.basis(), self.containment.sessions(at, lineage, &tree, "No session is in the log for it.")))
+            }
+            (panel("The last 20 actions", lineage.basis(),
+                table(&["Entry", "Time", "Session", "Action", "Verdict", "Outcome"], lineage.none("No action is in the log for it."), rows)))
+        }
+    }
+}
+
+/// The most severe finding, ignoring those that only report a containment in force.
+fn finding(entry: &LogEntry) -> Option<&v1::Finding> {
+    let own = entry.decision.as_ref()?.findings.iter().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
+    own.min_by_key(|it| Reverse(it.severity))
+}

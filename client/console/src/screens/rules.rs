@@ -1,0 +1,169 @@
+//! Rules: the active rules, their recent findings, and the result of a simulation.
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use maud::{Markup, html};
+use proofline_ledger::{Mode, RuleSet};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::{LogEntry, escape_json};
+use proofline_views::{
+    self as views, WithBasis, describe,
+    rules::{ActiveRules, format_problems, simulation::SimulationReport},
+};
+
+use crate::{
+    context::RequestContext,
+    html::{self, panel, table, text, text_or, time},
+    layout::PageContent,
+    loadable::Loadable,
+    shell::CommandLine,
+    view::{Screen, View},
+};
+
+/// Counts the findings of new entries, after reloading the rules if they have changed.
+pub(super) async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Loadable<ActiveRules>, entries: &[LogEntry]) {
+    if view.update(|screen| part(screen).get().is_some_and(|rules| entries.iter().any(|entry| rules.is_outdated_by(entry)))) {
+        view.fill(part, view.fetch(ActiveRules::load(&view.tenant, view.connection()))).await;
+    }
+    let decided = entries.iter().filter(|entry| entry.decision.is_some());
+    view.update(|screen| decided.for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.apply(entry))));
+}
+
+fn since(active: &ActiveRules) -> String {
+    jiff::Timestamp::from_nanosecond(active.since_unix_ns.into()).unwrap_or_default().strftime("Since %d %b %H:%M").to_string()
+}
+
+pub(super) fn recent_findings(at: &RequestContext, active: &ActiveRules) -> Markup {
+    let rows = html! {
+        @for (rule, count) in active.recent() {
+            tr data-key=(rule.id) { td { (html::severity(rule.severity)) " " (at.name(Dimension::Rule, &rule.id)) } (counted(at, count)) }
+        }
+    };
+    let none = if active.rules.is_empty() {
+        "The node lists no rules in force, so no rule can match."
+    } else {
+        "The node counts no finding of the rules in force in the last day."
+    };
+    table(&["Rule", &since(active), "Newest"], none, rows)
+}
+
+/// The command that lists those findings.
+pub(super) fn line(at: &RequestContext, active: &ActiveRules) -> Option<CommandLine> {
+    let line = at.line("log query").option("from", describe::time(active.since_unix_ns));
+    let rules = active.recent();
+    active.recent().next().is_some().then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
+}
+
+fn counted(at: &RequestContext, count: &v1::KeyCount) -> Markup {
+    html! {
+        td { (html::number(count.recent)) }
+        td { @if count.entries > 0 { a href=(at.link("/incident", "entry", count.last_index)) { (time(count.last_unix_ns)) } } @else { span.muted { "never" } } }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct RulesScreen {
+    in_force: Loadable<ActiveRules>,
+    simulation: Loadable<SimulationReport>,
+}
+
+impl Screen for RulesScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        view.fill(|it| &mut it.in_force, view.fetch(ActiveRules::load(&view.tenant, view.connection()))).await;
+        if let Some(file) = &view.flash.file {
+            view.fill(|it| &mut it.simulation, view.fetch(simulation(view, file))).await;
+        }
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        follow(view, |it| &mut it.in_force, entries).await;
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show the result");
+        let body = html! {
+            @if let Some(file) = &at.flash.file { (self.result(at, file)) }
+            (self.in_force.panel("In force", |it| in_force(at, it)))
+            (panel("Simulation", html! {}, form))
+        };
+        let mut lines = vec![CommandLine::new("rules show"), CommandLine::new("rules simulate rules.cedar --out simulation.json")];
+        lines.extend(self.in_force.get().and_then(|it| line(at, it)));
+        PageContent { title: "Rules".to_owned(), body, lines }
+    }
+}
+
+fn as_text(file: &[u8]) -> Result<&str> {
+    Ok(std::str::from_utf8(file).context("the file is not UTF-8 text")?.trim_start_matches('\u{feff}'))
+}
+
+fn is_report(file: &[u8]) -> bool {
+    as_text(file).is_ok_and(|text| text.trim_start().starts_with('{'))
+}
+
+async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<SimulationReport>> {
+    if is_report(file) {
+        let report: SimulationReport = serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
+        ensure!(report.origin == at.connection().profile.origin, "the report is about another ledger, {}", report.origin);
+        return Ok(at.connection().reported(report));
+    }
+    let set = RuleSet::parse(as_text(file)?).map_err(|problems| anyhow!(format_problems("the file", &problems)))?;
+    Ok(views::rules::simulation::simulate(&set, 0, None, at.connection(), |_, _| ()).await?.map(|result| result.report))
+}
+
+fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
+    let rows = html! {
+        @for (rule, count) in &active.rules {
+            tr data-key=(rule.id) {
+                td { (at.name(Dimension::Rule, &rule.id)) div.muted { (text(&rule.description)) } }
+                td { (html::severity(rule.severity)) }
+                td { (rule.consequence.name().replace('_', " ")) @if rule.mode == Mode::Observe { " (observes only)" } }
+                (counted(at, count))
+            }
+        }
+    };
+    html! {
+        @if let Some(set) = &active.set {
+            dl {
+                dt { "Since" } dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
+                dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators whom an earlier log names")) }
+                dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
+            }
+        }
+        (table(&["Rule", "Severity", "When it matches", &since(active), "Newest finding"], "The node lists no rules in force.", rows))
+        @if !active.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
+    }
+}
+
+impl RulesScreen {
+    fn result(&self, at: &RequestContext, file: &[u8]) -> Markup {
+        let is_signed_for =
+            self.in_force.get().and_then(|it| it.set.as_ref()).is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
+        let body = self.simulation.show(|found| {
+            let rows = html! {
+                @for (rule, it) in &found.rules {
+                    tr {
+                        @for cell in [rule, &it.kept, &it.added, &it.removed] { td { (text(cell)) } }
+                        td { @for index in it.examples.iter().filter_map(|index| index.parse().ok()) { (at.entry(index)) " " } }
+                    }
+                }
+            };
+            html! {
+                p {
+                    (text(&found.events)) " events from entry " (text(&found.from)) " to before " (text(&found.to)) ", each judged by itself. "
+                    @if is_signed_for { "The activation of the rules in force names this report." }
+                }
+                (table(&["Rule", "Same findings", "Added", "Removed", "First entries"], "The simulation lists no finding.", rows))
+            }
+        });
+        panel(
+            "Result of the simulation",
+            if is_report(file) {
+                html! { span.basis { "Word of the file" } }
+            } else {
+                self.simulation.basis()
+            },
+            body,
+        )
+    }
+}

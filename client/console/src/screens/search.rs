@@ -1,0 +1,146 @@
+//! Search: tries a text as every kind of id. It finds exact keys only, so it never claims that nothing exists.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::dimension_name;
+use proofline_views::{self as views, Listing, WithBasis};
+
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, note, table, text, time, words},
+    layout::PageContent,
+    loadable::Loadable,
+    params::QueryParams,
+    trace,
+    view::{Screen, View},
+};
+
+const KINDS: [Dimension; 9] = [
+    Dimension::Session,
+    Dimension::ParentSession,
+    Dimension::Agent,
+    Dimension::Resource,
+    Dimension::Tool,
+    Dimension::Server,
+    Dimension::System,
+    Dimension::Credential,
+    Dimension::Rule,
+];
+/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the newest ones.
+const SESSIONS_SAMPLED: usize = 1_000;
+const NEWEST_SAMPLED: usize = 20;
+const ISSUERS_MAX: usize = 8;
+
+/// Returns the issuers and subjects under which a person may appear: as typed, and as the pseudonym of each known import.
+pub(super) async fn principals(at: &RequestContext, typed: &str) -> Result<BTreeSet<(String, String)>> {
+    let client = &at.connection().client;
+    let (listed, newest) = (
+        client.sessions(&at.tenant, SESSIONS_SAMPLED).await?,
+        views::session::newest(&at.tenant, &Default::default(), NEWEST_SAMPLED, client).await?,
+    );
+    let issuers: BTreeSet<_> = listed.0.into_iter().chain(newest.0).filter_map(|it| Some(it.initiator?.issuer)).collect();
+    let named = issuers.iter().take(ISSUERS_MAX).map(|issuer| (issuer.as_str(), typed)).chain([("", typed)]);
+    let with_issuer = typed.split_once(' ').filter(|(issuer, _)| issuer.contains(':') || issuers.contains(*issuer));
+    let mut found = BTreeSet::new();
+    for (issuer, id) in named.chain(with_issuer) {
+        let subjects = at.console.pseudonyms.iter().map(|key| key.subject(issuer, id)).chain([id.to_owned()]);
+        found.extend(subjects.map(|subject| (issuer.to_owned(), subject)));
+    }
+    Ok(found)
+}
+
+#[derive(Default)]
+pub(super) struct SearchScreen {
+    found: Loadable<SearchResult>,
+}
+
+struct SearchResult {
+    tried: Vec<(v1::Key, v1::KeyCount)>,
+    /// Entries, containments and incidents, by kind and address.
+    others: Vec<(&'static str, String)>,
+}
+
+async fn find(at: &RequestContext) -> Result<WithBasis<SearchResult>> {
+    let (exact, connection) = (at.query.text("q"), at.connection());
+    let typed = exact.trim();
+    ensure!((1..=4_096).contains(&typed.len()), "the console cannot look that up: an id has 1 to 4,096 bytes");
+    let mut keys: Vec<_> = BTreeSet::from([exact, typed]).into_iter().flat_map(|id| KINDS.map(|kind| at.key(kind, id))).collect();
+    let people: BTreeSet<_> =
+        principals(at, typed).await?.into_iter().map(|(issuer, subject)| format!("{issuer} {subject}").trim_start().to_owned()).collect();
+    keys.extend(people.iter().map(|it| at.key(Dimension::Principal, it)));
+    if views::collector::list(Some(&at.tenant), connection).await?.registrations().any(|it| it.collector_id == typed) {
+        keys.push(at.key(Dimension::Collector, typed));
+    }
+    let mut others = Vec::new();
+    if views::incident::list(&at.tenant, Listing::All, connection).await?.get(typed).is_some() {
+        others.push(("incident", at.link("/incident", "id", typed)));
+    }
+    if let Ok(number) = typed.parse::<u64>() {
+        others.extend((number < connection.published_size().await?).then(|| ("entry", at.link("/entry", "index", number))));
+        if views::containment::find(number, &at.tenant, &connection.client).await?.is_some() {
+            others.push(("containment", at.link("/incident", "containment", number)));
+        }
+    }
+    let counts = views::lineage::count(&keys, 0, connection).await?;
+    Ok(counts.map(|counts| SearchResult { tried: keys.into_iter().zip(counts).collect(), others }))
+}
+
+impl Screen for SearchScreen {
+    const IS_LIVE: bool = false;
+
+    async fn load(view: &View<Self>) -> Result<()> {
+        view.fill(|it| &mut it.found, view.fetch(find(view))).await;
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let lines = self.found.get().map(|it| trace::line(at.line("lineage"), &it.question())).into_iter().collect();
+        PageContent {
+            title: format!("Look up {}", at.query.text("q")),
+            body: self.found.panel("What the id names", |it| it.show(at)),
+            lines,
+        }
+    }
+}
+
+impl SearchResult {
+    fn hits(&self) -> impl Iterator<Item = &(v1::Key, v1::KeyCount)> {
+        self.tried.iter().filter(|(_, count)| count.entries > 0)
+    }
+
+    /// The lineage query for the keys that have entries, or for all keys if none has.
+    fn question(&self) -> QueryParams {
+        let keys: Vec<_> = self.tried.iter().filter(|(key, _)| key.dimension() != Dimension::ParentSession).collect();
+        let is_missed = keys.iter().all(|(_, count)| count.entries == 0);
+        let asked = keys.into_iter().filter(|(_, count)| is_missed || count.entries > 0);
+        asked.fold(QueryParams::of("direction", "none").and("depth", 0), |all, (key, _)| {
+            all.and(dimension_name(key.dimension()), &key.value)
+        })
+    }
+
+    fn show(&self, at: &RequestContext) -> Markup {
+        let rows = html! {
+            @for (key, count) in self.hits() {
+                tr {
+                    td { @if key.dimension() == Dimension::Principal { "person" } @else { (words(key.dimension())) } }
+                    td { (at.name(key.dimension(), &key.value)) } td { (html::count(count.entries, "entry")) ", the newest at " (time(count.last_unix_ns)) }
+                }
+            }
+            @for (kind, address) in &self.others { tr { td { (kind) } td { a href=(address) { (kind) " " (text(at.query.text("q"))) } } td {} } }
+        };
+        if !rows.0.is_empty() {
+            return table(&["Kind", "Id", "In the log"], "", rows);
+        }
+        html! {
+            (note(Tone::Open, html! { strong { "The console cannot look that up. " } "It may still be in the log, under another id or inside an entry." }))
+            p { "The ledger has keys for the exact id of a session, agent, person, resource, tool (as server/name), server, system, credential, collector or rule. "
+                "You can also type an incident, or the number of an entry or a containment. It has no key for names, trace ids, parts of ids, or the text of calls." }
+            p { "For a person, try the issuer, a space and the subject. "
+                @if at.console.pseudonyms.is_empty() { "Imports store people under pseudonyms: start the console with " code { "--pseudonym-key" } " to find those." } }
+            p { a href=(at.address("/lineage", &self.question())) { "Ask for a proof about exactly this id" } }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! A command file: the first signer downloads it here, and the second reads, signs and submits it.
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_ledger::{Owner, owner_of};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::{command_authority, escape_json};
+use proofline_views::{clock::now_ns, command_file::CommandFile, describe};
+
+use super::decide::{CommandPreview, PreviewScreen};
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, note, panel, text, time, words},
+    layout::PageContent,
+    loadable::PageError,
+    params::QueryParams,
+    shell::CommandLine,
+    sign,
+    view::{Screen, View},
+};
+
+#[derive(Default)]
+pub(super) struct CommandFileScreen {
+    file: Option<Result<CommandFile, PageError>>,
+    preview: CommandPreview,
+}
+
+impl PreviewScreen for CommandFileScreen {
+    fn preview(&mut self) -> &mut CommandPreview {
+        &mut self.preview
+    }
+}
+
+impl Screen for CommandFileScreen {
+    const IS_LIVE: bool = false;
+
+    async fn load(view: &View<Self>) -> Result<()> {
+        let Some(bytes) = &view.flash.file else { return Ok(()) };
+        let file = CommandFile::parse(bytes).and_then(|file| file.check_ledger(&view.connection().profile.origin).map(|()| file));
+        let action = file.as_ref().ok().map(|it| it.action().clone()).filter(|it| is_of_tenant(view, it));
+        view.update(|it| it.file = Some(file.map_err(|error| view.error(&error))));
+        if let Some(action) = action { CommandPreview::load(view, &action).await } else { Ok(()) }
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let choose = html! {
+            p { "Some commands take two people, such as a release. Open the file that the first person gave you. You read it before you sign." }
+            (at.upload("Command file", "Read the file"))
+        };
+        let body = html! {
+            @if let Some(Ok(file)) = &self.file {
+                div.columns.signing {
+                    div { (content(file)) @if is_of_tenant(at, file.action()) { (self.preview.show(at, file.action())) } }
+                    (panel("The next step", html! {}, self.next_step(at, file)))
+                }
+            } @else {
+                @if let Some(Err(problem)) = &self.file { (note(Tone::Bad, text(&problem.text))) }
+                (panel("Open a file", html! {}, choose))
+            }
+        };
+        let lines = ["access command show FILE", "access command sign FILE --signer OPERATOR=KEYFILE", "access command submit FILE"]
+            .map(CommandLine::new)
+            .into();
+        PageContent { title: "A command for two people".to_owned(), body, lines }
+    }
+}
+
+/// A preview covers the page's tenant, so it is not shown for another tenant's command.
+fn is_of_tenant(at: &RequestContext, action: &v1::command::Action) -> bool {
+    !matches!(owner_of(action), Owner::Tenant(tenant) if tenant != at.tenant)
+}
+
+fn content(file: &CommandFile) -> Markup {
+    let (role, needed) = command_authority(file.action());
+    let body = html! {
+        p.lead { (text(&describe::action_detail(file.action()))) }
+        dl {
+            dt { "Log" } dd { (text(file.origin())) }
+            dt { "Signed as" } dd { (text(&file.signers().join(", "))) div.muted { "The signatures fit the bytes. The ledger checks whose keys they are." } }
+            dt { "Needs" } dd { (html::count(needed, &words(role))) }
+            dt { "Expires" } dd { (time(file.expires_unix_ns())) }
+        }
+        pre { (escape_json(&format!("{:#}", serde_json::json!(file.document().command)))) }
+    };
+    panel("What the bytes say", html! { span.basis { "Decoded by this console" } }, body)
+}
+
+impl CommandFileScreen {
+    fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
+        let slip = QueryParams::of("slip", at.query.text("slip"));
+        let name = if let Action::Release(it) = file.action() { format!("release-{}", it.containment_id) } else { "signed".to_owned() };
+        html! {
+            @if file.expires_unix_ns() < now_ns() { (note(Tone::Bad, "This command has expired. The first person must sign it again.")) }
+            @else if file.is_signed_by_enough() {
+                p { "The command has all its signatures." }
+                form method="post" action="/sign" { (html::hidden(&slip.and("tenant", &at.tenant).and("back", at.again()))) button.primary { "Submit" } }
+            } @else if at.console.signer.as_ref().is_some_and(|own| file.signers().contains(&own.operator_id.as_str())) {
+                (note(Tone::Open, html! { strong { "Nothing has changed yet. " } "Give the file to a second person, who opens it under \"Sign a file\" in their own console." }))
+                a.button.primary href=(at.address("/file", &slip.and("name", name))) { "Download the file" }
+            } @else { (self.preview.blocks(file.action()).unwrap_or_else(|| sign::form(at, None, html! {}, "Sign and submit"))) }
+        }
+    }
+}

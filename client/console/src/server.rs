@@ -1,0 +1,198 @@
+//! The HTTP routes. Every GET is read-only; forms are posted and redirect to a page.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use axum::{
+    Router,
+    body::Bytes,
+    extract::{Request, State},
+    http::{
+        StatusCode, Uri,
+        header::{CONTENT_DISPOSITION, CONTENT_TYPE},
+    },
+    middleware,
+    response::{
+        Html, IntoResponse as _, Redirect, Response, Sse,
+        sse::{Event, KeepAlive},
+    },
+    routing::{get, post},
+};
+use futures::stream;
+use multer::{Constraints, Multipart, SizeLimit};
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    auth::{self, AuthGate},
+    context::{ConsoleState, Flash, RequestContext, locked, random_id},
+    export, layout,
+    params::{QueryParams, local},
+    peer::PeerAccount,
+    screens, sign,
+    view::ViewHandle,
+};
+
+/// After this long a page is sent partly loaded. The rest follows as updates, or through a link.
+const FIRST_VIEW_AFTER: Duration = Duration::from_millis(200);
+const REST_WITHIN: Duration = Duration::from_secs(30);
+const UPDATE_EVERY: Duration = Duration::from_millis(150);
+const VIEWS_MAX: usize = 16;
+/// A node runs three concurrent queries per reader, so a new page cancels the unfinished views that have been unwatched for this long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(2);
+const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
+const UPLOAD_BYTES_MAX: u64 = 1 << 20;
+
+struct ServerState {
+    console: Arc<ConsoleState>,
+    views: Mutex<Vec<Arc<ViewHandle>>>,
+}
+
+type SharedState = State<Arc<ServerState>>;
+
+pub(crate) async fn serve(listener: TcpListener, gate: AuthGate, console: ConsoleState) -> Result<()> {
+    let fixed = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+    let routes = Router::new()
+        .route("/static/style.css", fixed("text/css; charset=utf-8", include_str!("../static/style.css")))
+        .route("/static/live.js", fixed("text/javascript; charset=utf-8", include_str!("../static/live.js")))
+        .route("/static/icon.svg", fixed("image/svg+xml", include_str!("../static/icon.svg")))
+        .route("/live", get(live))
+        .route("/file", get(file).post(upload))
+        .route("/sign", post(signed))
+        .route("/export", post(exported))
+        .route("/", get(page))
+        .route("/{page}", get(page))
+        .layer(middleware::from_fn_with_state(Arc::new(gate), auth::guard))
+        .with_state(Arc::new(ServerState { console: Arc::new(console), views: Mutex::default() }));
+    Ok(axum::serve(listener, routes.into_make_service_with_connect_info::<PeerAccount>()).await?)
+}
+
+impl ServerState {
+    fn visit(&self, uri: &Uri) -> RequestContext {
+        RequestContext::new(&self.console, uri.path(), QueryParams::parse(uri.query().unwrap_or_default().as_bytes()))
+    }
+
+    fn view(&self, at: &RequestContext) -> Option<Arc<ViewHandle>> {
+        locked(&self.views).iter().find(|view| view.visit.view == at.query.text("view")).cloned()
+    }
+
+    fn keep(&self, view: ViewHandle) -> Arc<ViewHandle> {
+        let (view, mut views) = (Arc::new(view), locked(&self.views));
+        views.retain(|it| it.unwatched_for() < if it.status.borrow().is_loaded { FORGOTTEN_AFTER } else { ABANDONED_AFTER });
+        views.sort_by_cached_key(|it| it.unwatched_for());
+        views.truncate(VIEWS_MAX - 1);
+        views.push(Arc::clone(&view));
+        view
+    }
+}
+
+fn failed(at: &RequestContext, status: StatusCode, title: &str, error: anyhow::Error) -> Response {
+    (status, Html(layout::failure(at, title, at.error(&error)).0)).into_response()
+}
+
+async fn page(State(site): SharedState, uri: Uri) -> Response {
+    let (mut at, ours) = (site.visit(&uri), &site.console.connection.profile.origin);
+    if let Some(theirs) = at.query.get("ledger").filter(|theirs| theirs != ours) {
+        let error = anyhow!(
+            "the link is for the ledger {theirs}, and this console shows {ours}. Stop it, and start `proofline console` with a profile of the other ledger"
+        );
+        return failed(&site.visit(&Uri::default()), StatusCode::CONFLICT, "This console is of another ledger", error);
+    }
+    let Some(open) = screens::at(&at.path) else {
+        return failed(&at, StatusCode::NOT_FOUND, "No such page", anyhow!("the console has no page at this address"));
+    };
+    let (found, id) = (at.find_tenant().await, random_id());
+    // These two pages are of use without a tenant.
+    match if matches!(at.path.as_str(), "/cluster" | "/command") { id } else { found.and(id) } {
+        Ok(id) => at.view = id,
+        Err(error) => return failed(&at, StatusCode::SERVICE_UNAVAILABLE, "Nothing can be shown", error),
+    }
+    let (view, within) = match site.view(&at).filter(|view| view.visit.again() == at.again()) {
+        Some(view) => (view, REST_WITHIN),
+        None => (site.keep(open(at.clone())), FIRST_VIEW_AFTER),
+    };
+    at.view.clone_from(&view.visit.view);
+    drop(timeout(within, view.status.clone().wait_for(|it| it.is_loaded)).await);
+    Html(view.render(&at).0).into_response()
+}
+
+/// Sends the whole page again whenever it has changed.
+async fn live(State(site): SharedState, uri: Uri) -> Response {
+    let asked = site.visit(&uri);
+    let Some(view) = site.view(&asked) else { return StatusCode::GONE.into_response() };
+    let (at, mut status) = (RequestContext { query: asked.query, flash: asked.flash, ..view.visit.clone() }, view.status.clone());
+    status.mark_changed();
+    let updates = stream::unfold((view.watch(), at, status, String::new()), |(watcher, at, mut status, sent)| async move {
+        loop {
+            sleep(if sent.is_empty() { Duration::ZERO } else { UPDATE_EVERY }).await;
+            status.changed().await.ok()?;
+            let page = watcher.0.render(&at).0;
+            if page != sent {
+                let event = Event::default().data(serde_json::Value::from(page.as_str()).to_string());
+                return Some((Ok::<_, Infallible>(event), (watcher, at, status, page)));
+            }
+        }
+    });
+    Sse::new(updates).keep_alive(KeepAlive::default()).into_response()
+}
+
+fn attachment(name: &str, bytes: Bytes) -> Response {
+    let name: String = name.chars().map(|it| if it.is_ascii_alphanumeric() || it == '.' { it } else { '-' }).collect();
+    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
+        .into_response()
+}
+
+async fn file(State(site): SharedState, uri: Uri) -> Response {
+    let at = site.visit(&uri);
+    match at.flash.file.clone() {
+        Some(bytes) => attachment(&format!("{}.command", at.query.text("name")), bytes),
+        None => failed(&at, StatusCode::GONE, "The file is gone", anyhow!("the console no longer has this file: sign the command again")),
+    }
+}
+
+/// Redirects to the result of a form, or back to the form with the error.
+fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
+    let (address, slip) = done.unwrap_or_else(|error| {
+        let typed = QueryParams::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
+        (local(at.query.text("back")).to_owned(), Flash { message: Some(Err(at.error(&error).text)), typed, file: at.flash.file.clone() })
+    });
+    let (path, query) = address.split_once('?').unwrap_or((&address, ""));
+    match at.console.keep(slip) {
+        Ok(id) => {
+            Redirect::to(&format!("{path}?{}", QueryParams::parse(query.as_bytes()).without(&["slip"]).and("slip", id))).into_response()
+        }
+        Err(error) => failed(at, StatusCode::INTERNAL_SERVER_ERROR, "The result cannot be shown", error),
+    }
+}
+
+async fn signed(State(site): SharedState, form: Bytes) -> Response {
+    let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
+    onward(&at, sign::submit(&at).await)
+}
+
+async fn exported(State(site): SharedState, form: Bytes) -> Response {
+    let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
+    match export::file(&at).await {
+        Ok((name, bytes)) => attachment(&name, bytes.into()),
+        Err(error) => onward(&at, Err(error.context("nothing was exported"))),
+    }
+}
+
+/// Stores an uploaded file for the page that sent it.
+async fn upload(State(site): SharedState, request: Request) -> Response {
+    let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
+    let read = async {
+        let boundary = multer::parse_boundary(parts.headers.get(CONTENT_TYPE).context("the form has no type")?.to_str()?)?;
+        let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
+        let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
+        let file = form.next_field().await?.context("the form has no file")?.bytes().await?;
+        anyhow::Ok((local(at.query.text("back")).to_owned(), Flash { file: Some(file), ..Flash::default() }))
+    };
+    onward(&at, read.await.context("the file was not read; it may have at most 1 MiB"))
+}

@@ -1,0 +1,86 @@
+//! Shell commands to paste. In bash and zsh, each value stays one argument and never becomes an option.
+
+use std::fmt;
+
+use crate::params::QueryParams;
+
+#[derive(Clone)]
+pub(crate) struct CommandLine {
+    command: String,
+    operand: Option<String>,
+    options: String,
+}
+
+impl CommandLine {
+    /// `command` is our own text, and is not quoted.
+    pub(crate) fn new(command: &'static str) -> Self {
+        Self { command: format!("proofline {command}"), operand: None, options: String::new() }
+    }
+
+    pub(crate) fn operand(self, value: impl fmt::Display) -> Self {
+        Self { operand: Some(value.to_string()), ..self }
+    }
+
+    /// Adds an option, unless its value is empty.
+    pub(crate) fn option(mut self, name: &'static str, value: impl fmt::Display) -> Self {
+        let value = value.to_string();
+        if !value.is_empty() {
+            self.options += &format!(" --{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quoted(&value));
+        }
+        self
+    }
+
+    /// Adds the fields that have the names of options.
+    pub(crate) fn options(self, names: &[&'static str], from: &QueryParams) -> Self {
+        names.iter().fold(self, |line, name| from.all(name).into_iter().fold(line, |line, value| line.option(name, value)))
+    }
+}
+
+impl fmt::Display for CommandLine {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { command, operand, options } = self;
+        match operand {
+            Some(operand) if operand.starts_with('-') => write!(out, "{command}{options} -- {}", quoted(operand)),
+            Some(operand) => write!(out, "{command} {}{options}", quoted(operand)),
+            None => write!(out, "{command}{options}"),
+        }
+    }
+}
+
+/// The result is printable ASCII, so neither a terminal nor a browser acts on any part of it.
+fn quoted(value: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@,".contains(&byte);
+    if !value.is_empty() && value.bytes().all(is_plain) {
+        return value.to_owned();
+    }
+    if value.bytes().all(|byte| byte == b' ' || (byte.is_ascii_graphic() && byte != b'\'')) {
+        return format!("'{value}'");
+    }
+    let spelled = |byte: u8| if is_plain(byte) || byte == b' ' { char::from(byte).to_string() } else { format!("\\x{byte:02x}") };
+    format!("$'{}'", value.bytes().map(spelled).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn any_text_is_one_argument_in_bash_and_zsh() {
+        let named = ["$(echo a)", "`echo a`", "a'; echo b; '", "=ls", "~", "{a,b}", "!!", "a\\", "\u{202e}é", "\u{1b}[201~\necho a"];
+        let mut texts: Vec<String> = named.map(str::to_owned).into();
+        texts.extend((1..128_u8).map(char::from).flat_map(|it| [format!("{it}"), format!("{it}a'{it}0")]));
+        let lines: Vec<_> = texts.iter().map(|text| CommandLine::new("show").operand(text).option("tenant", text).to_string()).collect();
+        assert!(lines.concat().bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()));
+        let arguments = |text: &String| match text.starts_with('-') {
+            true => format!("show\0--tenant={text}\0--\0{text}\0"),
+            false => format!("show\0{text}\0--tenant\0{text}\0"),
+        };
+        for shell in ["bash", "zsh"] {
+            let script = format!("proofline() {{ printf '%s\\0' \"$@\"; }}\n{}", lines.join("\n"));
+            let printed = Command::new(shell).args(["-c", &script]).output().unwrap().stdout;
+            assert_eq!(String::from_utf8(printed).unwrap(), texts.iter().map(arguments).collect::<String>(), "{shell}");
+        }
+    }
+}

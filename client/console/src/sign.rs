@@ -1,0 +1,138 @@
+//! The signing form and its handler. The key is decrypted for one signature, with the passphrase from that form.
+
+use std::{
+    fs,
+    sync::Mutex,
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use maud::{Markup, html};
+use proofline_client::{Signatory, is_locked, read_key_with, sign_command};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::{command_authority, decode_canonical};
+use proofline_views::{
+    clock::{SECOND_NS, now_ns},
+    command_file::{COMMAND_LIFETIME, CommandFile},
+};
+use prost::Message as _;
+use zeroize::Zeroizing;
+
+use crate::{
+    context::{Flash, RequestContext, locked},
+    html::{self, Tone, sentence, text},
+    options::{CommandOutcome, SignerKey},
+    params::QueryParams,
+    shell::CommandLine,
+};
+
+/// The defaults of `--valid-for` and `--holds-for`.
+const FILE_LIFE: Duration = Duration::from_hours(8);
+pub(crate) const ANSWER_HOLDS_MINUTES: u64 = 30;
+
+/// Serializes key decryption, which is memory-hard on purpose.
+static OPENING: Mutex<()> = Mutex::new(());
+
+fn signer(at: &RequestContext) -> Result<&SignerKey> {
+    let signer = at.console.signer.as_ref().context("the profile names no operator: start the console with --signer OPERATOR=KEYFILE")?;
+    let pem = Zeroizing::new(fs::read_to_string(&signer.file).with_context(|| format!("cannot read {}", signer.file.display()))?);
+    let lock = CommandLine::new("access keys lock").operand(signer.file.display());
+    ensure!(is_locked(&pem), "your key has no passphrase, so every program of your account can sign with it. Give it one with `{lock}`");
+    Ok(signer)
+}
+
+/// The form for a new command, or without `action` for the file of this page. It carries the command that the page describes.
+pub(crate) fn form(at: &RequestContext, action: Option<&Action>, beside: Markup, button: &str) -> Markup {
+    let signer = match signer(at) {
+        Ok(signer) => signer,
+        Err(error) => {
+            return html! { (html::note(Tone::Open, html! { strong { "This console cannot sign. " } (text(&sentence(&format!("{error:#}")))) })) };
+        }
+    };
+    let subject = match action {
+        Some(action) => QueryParams::of("command", hex::encode(v1::Command { action: Some(action.clone()) }.encode_to_vec())),
+        None => QueryParams::of("slip", at.query.text("slip")),
+    };
+    html! {
+        form.sign method="post" action="/sign" {
+            (html::hidden(&subject.and("tenant", &at.tenant).and("back", at.part("page", 0))))
+            @if let Some(action) = action {
+                label {
+                    @if matches!(action, Action::OpenIncident(_)) { "Title" } @else { "Reason" } ", recorded in the log"
+                    input name="reason" required maxlength="250" autocomplete="off" value=(at.flash.typed.text("reason"));
+                }
+            }
+            label { span { "Passphrase of " (text(&signer.operator_id)) "'s key" } input type="password" name="passphrase" required autocomplete="off"; }
+            (beside)
+            button.primary { (button) }
+        }
+    }
+}
+
+/// Signs a form's command, and submits it if that was the last signature needed. Returns the page that shows the result.
+pub(crate) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
+    let command = signed(at).await.context("nothing was signed")?;
+    if !command.is_signed_by_enough() {
+        return Ok((at.address("/command", &QueryParams::default()), Flash { file: Some(command.bytes()?.into()), ..Flash::default() }));
+    }
+    let action = command.action().clone();
+    let CommandOutcome { index, is_verified, message } = at.console.operations.submit(command.into_signed()).await?;
+    let next = match action {
+        Action::Contain(it) if !it.incident_id.is_empty() => at.link("/incident", "id", it.incident_id),
+        Action::Contain(_) => at.link("/incident", "entry", index),
+        Action::Release(it) => at.link("/incident", "containment", it.containment_id),
+        Action::OpenIncident(it) => at.link("/incident", "id", it.incident_id),
+        Action::SealSession(it) => at.link("/session", "id", it.session_id),
+        Action::ResolveApproval(_) => at.address("/approvals", &QueryParams::default()),
+        _ => at.address("/command", &QueryParams::default()),
+    };
+    let message = message.lines().map(sentence).collect::<Vec<_>>().join(" ");
+    Ok((next, Flash { message: Some(if is_verified { Ok(message) } else { Err(message) }), ..Flash::default() }))
+}
+
+async fn signed(at: &RequestContext) -> Result<CommandFile> {
+    if at.query.get("slip").is_some() {
+        let mut command = CommandFile::parse(at.flash.file.as_ref().context("the console no longer has the file: open it again")?)?;
+        command.check_ledger(&at.connection().profile.origin)?;
+        if !command.is_signed_by_enough() {
+            command.sign(&signatory(at).await?)?;
+        }
+        return Ok(command);
+    }
+    let (action, by) = (action(&at.query)?, signatory(at).await?);
+    let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
+    let logs = at.connection().client.learn_logs().await?;
+    CommandFile::new(sign_command(logs.newest_origin(), action, SystemTime::now() + life, &[by])?)
+}
+
+/// Completes a form's command with the user's input.
+fn action(form: &QueryParams) -> Result<Action> {
+    let command: v1::Command = decode_canonical("Command", &hex::decode(form.needed("command")?)?)?;
+    let reason = form.text("reason").trim().to_owned();
+    ensure!(!reason.is_empty(), "give a reason");
+    Ok(match command.action {
+        Some(Action::Contain(it)) => Action::Contain(v1::Contain { reason, ..it }),
+        Some(Action::Release(it)) => Action::Release(v1::Release { reason, ..it }),
+        Some(Action::SealSession(it)) => Action::SealSession(v1::SealSession { reason, ..it }),
+        Some(Action::OpenIncident(it)) => Action::OpenIncident(v1::OpenIncident { title: reason, ..it }),
+        Some(Action::ResolveApproval(it)) => {
+            let verdict = match form.text("verdict") {
+                "approve" => v1::Verdict::Allow,
+                "deny" => v1::Verdict::Deny,
+                _ => bail!("choose whether to approve or to deny"),
+            };
+            let expires_unix_ns = now_ns() + ANSWER_HOLDS_MINUTES * 60 * SECOND_NS;
+            Action::ResolveApproval(v1::ResolveApproval { reason, verdict: verdict.into(), expires_unix_ns, ..it })
+        }
+        _ => bail!("the console makes no such command"),
+    })
+}
+
+async fn signatory(at: &RequestContext) -> Result<Signatory> {
+    let (signer, passphrase) = (signer(at)?.clone(), Zeroizing::new(at.query.needed("passphrase")?.to_owned()));
+    let opening = tokio::task::spawn_blocking(move || {
+        let _alone = locked(&OPENING);
+        Ok(Signatory { key: read_key_with(&signer.file, || Ok(passphrase))?, operator_id: signer.operator_id })
+    });
+    opening.await?
+}

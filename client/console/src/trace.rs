@@ -1,0 +1,190 @@
+//! Runs the lineage query of a page, and renders its status and its rows.
+
+use anyhow::{Result, ensure};
+use maud::{Markup, html};
+use proofline_client::{ErrorKind, TracedPage};
+use proofline_proto::v1::{self, Dimension, LineageDirection};
+use proofline_verifier::{DEPTH_MAX, LogEntry, rfc3339_of_nanoseconds};
+use proofline_views::{
+    self as views, Basis, WithBasis,
+    action::{Action, is_blocked},
+    entry::{happened, session_of},
+    lineage::{LiveLineage, ProofStatus, Window, WindowBound},
+};
+
+use crate::{
+    context::RequestContext,
+    html::{self, Tone, badge, text, words},
+    loadable::PageError,
+    params::QueryParams,
+    shell::CommandLine,
+    view::{Screen, View},
+};
+
+/// The query parameters have the names of the options of `proofline lineage`.
+pub(crate) const KEYS: [&str; 10] =
+    ["session", "agent", "principal", "resource", "tool", "server", "system", "credential", "collector", "rule"];
+const DIMENSIONS: [Dimension; 10] = [
+    Dimension::Session,
+    Dimension::Agent,
+    Dimension::Principal,
+    Dimension::Resource,
+    Dimension::Tool,
+    Dimension::Server,
+    Dimension::System,
+    Dimension::Credential,
+    Dimension::Collector,
+    Dimension::Rule,
+];
+const DIRECTIONS: [(&str, LineageDirection); 4] = [
+    ("up", LineageDirection::Up),
+    ("down", LineageDirection::Down),
+    ("both", LineageDirection::Both),
+    ("none", LineageDirection::Unspecified),
+];
+pub(crate) const PURPOSE: &str = "console";
+
+/// Parses a lineage query and its purpose, with the defaults of the command line.
+pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::LineageQuestion, String)> {
+    let dimensions: Vec<_> = KEYS.into_iter().zip(DIMENSIONS).collect();
+    let keys = |(name, dimension): (&str, Dimension)| {
+        params.all(name).into_iter().map(move |value| views::lineage::key(tenant, dimension, &value))
+    };
+    let starts: Vec<_> = dimensions.iter().copied().flat_map(keys).collect();
+    ensure!(!starts.is_empty(), "the query has no start key");
+    let depth = params.number("depth")?.unwrap_or(8);
+    ensure!(depth <= DEPTH_MAX.into(), "the depth of a query is at most {DEPTH_MAX}");
+    let window = Window {
+        from: params.time("from")?.map(WindowBound::UnixNs),
+        to: params.time("to")?.map(WindowBound::UnixNs),
+        purpose: params.get("purpose").unwrap_or(PURPOSE).to_owned(),
+    };
+    let direction = params.choice("direction", &DIRECTIONS)?.unwrap_or(LineageDirection::Both);
+    let kinds = params.choice("kind", &dimensions)?.into_iter().map(Into::into).collect();
+    Ok((v1::LineageQuestion { kinds, ..window.query(starts, direction, u32::try_from(depth)?) }, window.purpose))
+}
+
+/// The query for all descendants of some keys.
+pub(crate) fn below(keys: QueryParams) -> QueryParams {
+    keys.and("direction", "down").and("depth", DEPTH_MAX)
+}
+
+pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
+    query.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
+}
+
+/// Adds a lineage query's options to a command.
+pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
+    let line = command.options(&KEYS, query).options(&["direction", "depth", "kind"], query);
+    line.option("from", time_option(query, "from")).option("to", time_option(query, "to"))
+}
+
+/// The result of a page's lineage query.
+#[derive(Default)]
+pub(crate) struct LineageTrace(LiveLineage);
+
+impl std::ops::Deref for LineageTrace {
+    type Target = LiveLineage;
+
+    fn deref(&self) -> &LiveLineage {
+        &self.0
+    }
+}
+
+impl<S: Screen> View<S> {
+    /// Runs a lineage query, and shows each page once it is verified.
+    pub(crate) async fn trace(&self, part: fn(&mut S) -> &mut LineageTrace, params: &QueryParams) -> Result<()> {
+        let (query, purpose) = parse_query(&self.tenant, params)?;
+        self.update(|screen| part(screen).0 = LiveLineage::new(&query));
+        let add_page = |page: &TracedPage, _: &str| self.update(|screen| part(screen).0.add_page(&page.verified));
+        let proof = match views::lineage::trace(query, purpose, self.connection(), add_page).await {
+            Ok(result) => ProofStatus::from(&result),
+            Err(error) => {
+                let PageError { kind, text } = self.error(&error);
+                ProofStatus::Failed(kind, text)
+            }
+        };
+        // Without a quorum no query is recorded or answered, but a node still lists a session.
+        let sessions = if matches!(proof, ProofStatus::Failed(ErrorKind::Unreachable, _)) { params.all("session") } else { Vec::new() };
+        for session in sessions {
+            let Ok(found) = self.connection().with_short_timeout().client.session(&self.session(&session)).await else { break };
+            let entries = found.members.iter().map(|it| LogEntry::parse(&it.entry)).collect::<Result<Vec<_>, _>>()?;
+            self.update(|screen| part(screen).add(self, &entries));
+        }
+        self.update(|screen| part(screen).0.proof = proof);
+        Ok(())
+    }
+}
+
+impl LineageTrace {
+    /// Adds the streamed entries that belong to the result.
+    pub(crate) fn add(&mut self, at: &RequestContext, entries: &[LogEntry]) {
+        self.0.add_streamed(at.connection().node(), entries);
+    }
+
+    /// Formats a total, marked as partial unless the result is verified complete.
+    pub(crate) fn total(&self, count: usize, thing: &str) -> String {
+        format!("{}{}", html::count(count, thing), if self.is_complete() { "" } else { " so far" })
+    }
+
+    /// The text of an empty table. Only a complete result shows that there is nothing.
+    pub(crate) fn none<'a>(&self, proven: &'a str) -> &'a str {
+        match self.proof {
+            ProofStatus::Complete(_) => proven,
+            ProofStatus::Unfinished => "Asking…",
+            ProofStatus::Incomplete(..) | ProofStatus::Failed(..) => "Not known.",
+        }
+    }
+
+    pub(crate) fn basis(&self) -> Markup {
+        html! {
+            span.basis {
+                @match &self.proof {
+                    ProofStatus::Unfinished => (badge(Tone::Open, format!("In progress: {} verified", html::count(self.entries.len(), "entry")))),
+                    ProofStatus::Complete(size) => (html::basis(&Basis::Verified { size: *size })),
+                    ProofStatus::Incomplete(size, _) => (badge(Tone::Open, format!("Incomplete through entry {}", size.saturating_sub(1)))),
+                    ProofStatus::Failed(..) => (badge(Tone::Bad, "Not verified")),
+                }
+                @if let Some(streamed) = self.streamed_basis() { " Newer rows: " (html::basis(&streamed)) }
+            }
+        }
+    }
+
+    /// Renders the reason why the result is incomplete.
+    pub(crate) fn trouble(&self) -> Markup {
+        html! {
+            @match &self.proof {
+                ProofStatus::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),
+                ProofStatus::Failed(kind, text) => (PageError { kind: *kind, text: text.clone() }),
+                ProofStatus::Unfinished | ProofStatus::Complete(_) => {}
+            }
+        }
+    }
+
+    /// Renders an entry with its verdict, and an intent with its outcome.
+    pub(crate) fn row(&self, at: &RequestContext, action: &WithBasis<Action<'_>>, names_session: bool) -> Markup {
+        let entry = action.entry;
+        let unverified = |basis: &Basis| html! { @if !basis.is_verified() { " " small.muted { "unverified" } } };
+        html! {
+            tr.refused[is_blocked(entry)] data-key=(entry.index) {
+                td.tight { (at.entry(entry.index.0)) (unverified(&action.basis)) }
+                td { (html::time(happened(entry))) }
+                @if names_session { td { @if entry.session.is_some() { (at.name(Dimension::Session, session_of(entry))) } } }
+                td { (html::what(entry)) }
+                td { (at.verdict(entry)) }
+                td {
+                    @if let Some(outcome) = &action.outcome {
+                        @if action.ran_despite_block() {
+                            (badge(Tone::Bad, "ran despite the block"))
+                        } @else {
+                            (words(outcome.report.status())) " " (text(&outcome.report.error_type))
+                        }
+                        " " small { (at.entry(outcome.index)) } (unverified(&outcome.basis))
+                    } @else if action.lacks_outcome() {
+                        span.muted { (if names_session { "–" } else { self.none("none recorded") }) }
+                    }
+                }
+            }
+        }
+    }
+}

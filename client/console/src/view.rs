@@ -1,0 +1,186 @@
+//! The state behind an open page. It is loaded once, then updated from the tenant's entry stream while a browser watches.
+
+use std::{
+    ops::Deref,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use maud::Markup;
+use proofline_verifier::LogEntry;
+use proofline_views::entry::TenantStream;
+use tokio::{sync::watch, task::AbortHandle, time::sleep};
+
+use crate::{
+    context::{RequestContext, locked},
+    layout::{self, PageContent, StreamStatus, ViewStatus},
+};
+
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+
+/// One kind of page, as the data that it has loaded so far.
+pub(crate) trait Screen: Default + Send + 'static {
+    const IS_LIVE: bool = true;
+
+    /// Queries the ledger, and stores each response in the view as it arrives.
+    fn load(view: &View<Self>) -> impl Future<Output = Result<()>> + Send;
+
+    /// Applies entries from the stream. The loaded data may already cover the first ones. Read-audit entries are never among them.
+    fn add(_view: &View<Self>, _entries: &[LogEntry]) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Updates what changes with time alone. It must not make a request that the log records.
+    fn tick(_view: &View<Self>) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent;
+}
+
+/// The side of a view that loads its data.
+pub(crate) struct View<S> {
+    visit: RequestContext,
+    screen: Arc<Mutex<S>>,
+    status: watch::Sender<ViewStatus>,
+    watchers: watch::Receiver<usize>,
+}
+
+impl<S> Deref for View<S> {
+    type Target = RequestContext;
+
+    fn deref(&self) -> &RequestContext {
+        &self.visit
+    }
+}
+
+impl<S: Screen> View<S> {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
+        read(&locked(&self.screen))
+    }
+
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut S) -> T) -> T {
+        let result = change(&mut locked(&self.screen));
+        self.status.send_modify(|_| {});
+        result
+    }
+
+    /// Awaits one response and stores it in the screen.
+    pub(crate) async fn fill<T>(&self, part: fn(&mut S) -> &mut T, answer: impl Future<Output = T>) {
+        let answer = answer.await;
+        self.update(|screen| *part(screen) = answer);
+    }
+
+    async fn run(self) {
+        // An alert may arrive before this node has published its entry. If this fails, each response still says where it ends.
+        drop(self.connection().with_short_timeout().client.all_published().await);
+        // Taken before the query, so that no entry falls between the result and the stream.
+        let from = self.check_checkpoint().await;
+        let problem = S::load(&self).await.err().map(|error| self.error(&error));
+        let from = from.filter(|_| S::IS_LIVE && problem.is_none());
+        let live = if S::IS_LIVE && from.is_none() { StreamStatus::Never } else { StreamStatus::Off };
+        self.status.send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
+        let checking = async {
+            loop {
+                sleep(CHECKPOINT_INTERVAL).await;
+                self.watched(true).await;
+                self.check_checkpoint().await;
+                S::tick(&self).await;
+            }
+        };
+        tokio::join!(self.follow(from), checking);
+    }
+
+    async fn check_checkpoint(&self) -> Option<u64> {
+        let checked =
+            self.connection().with_short_timeout().checked_checkpoint().await.map(|it| it.checkpoint).map_err(|error| self.error(&error));
+        let size = checked.as_ref().ok().map(|it| it.size.0);
+        self.status.send_modify(|it| it.checkpoint = Some(checked));
+        size
+    }
+
+    async fn watched(&self, is_watched: bool) {
+        // The sender lives as long as this task.
+        drop(self.watchers.clone().wait_for(|count| (*count > 0) == is_watched).await);
+    }
+
+    /// A node allows few streams per reader, so only a visible page holds one.
+    async fn follow(&self, from: Option<u64>) {
+        let Some(mut next) = from else { return };
+        loop {
+            self.watched(true).await;
+            let live = tokio::select! {
+                () = self.watched(false) => StreamStatus::Off,
+                ended = self.stream(&mut next) => ended.map_or_else(|error| StreamStatus::Broken(self.error(&error)), |()| StreamStatus::Off),
+            };
+            let pause = if matches!(live, StreamStatus::Broken(_)) { RECONNECT_DELAY } else { Duration::ZERO };
+            self.status.send_modify(|it| it.live = live);
+            sleep(pause).await;
+        }
+    }
+
+    async fn stream(&self, next: &mut u64) -> Result<()> {
+        let connection = self.connection().with_short_timeout();
+        let mut stream = TenantStream::open(&self.tenant, *next, &connection).await?;
+        self.status.send_modify(|it| it.live = StreamStatus::From(stream.node.clone()));
+        while let Some(entries) = stream.next(&connection).await? {
+            if !entries.is_empty() {
+                S::add(self, &entries).await?;
+            }
+            *next = stream.next_index;
+        }
+        *next = stream.next_index;
+        Ok(())
+    }
+}
+
+/// The side of a view that the server holds. Dropping it cancels the loading task.
+pub(crate) struct ViewHandle {
+    pub(crate) visit: RequestContext,
+    pub(crate) status: watch::Receiver<ViewStatus>,
+    show: Box<dyn Fn(&RequestContext) -> PageContent + Send + Sync>,
+    watchers: watch::Sender<usize>,
+    left: Mutex<Instant>,
+    task: AbortHandle,
+}
+
+/// A browser that shows a view.
+pub(crate) struct ViewSubscriber(pub(crate) Arc<ViewHandle>);
+
+impl ViewHandle {
+    pub(crate) fn of<S: Screen>(visit: RequestContext) -> Self {
+        let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(ViewStatus::default()), watch::channel(0));
+        let view = View { visit: visit.clone(), screen: Arc::clone(&screen), status: status.0, watchers: watchers.1 };
+        let (task, show) = (tokio::spawn(view.run()).abort_handle(), Box::new(move |at: &RequestContext| locked(&screen).show(at)));
+        Self { visit, status: status.1, show, watchers: watchers.0, left: Mutex::new(Instant::now()), task }
+    }
+
+    pub(crate) fn render(&self, at: &RequestContext) -> Markup {
+        let status = self.status.borrow().clone();
+        layout::page(at, &(self.show)(at), &status)
+    }
+
+    pub(crate) fn watch(self: &Arc<Self>) -> ViewSubscriber {
+        self.watchers.send_modify(|count| *count += 1);
+        ViewSubscriber(Arc::clone(self))
+    }
+
+    pub(crate) fn unwatched_for(&self) -> Duration {
+        if *self.watchers.borrow() > 0 { Duration::ZERO } else { locked(&self.left).elapsed() }
+    }
+}
+
+impl Drop for ViewHandle {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Drop for ViewSubscriber {
+    fn drop(&mut self) {
+        *locked(&self.0.left) = Instant::now();
+        self.0.watchers.send_modify(|count| *count -= 1);
+    }
+}

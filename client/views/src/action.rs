@@ -1,0 +1,102 @@
+//! Actions: what an agent attempted, the ledger's verdict, and the reported outcome.
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::v1::{self, Verdict, event::Body};
+use proofline_verifier::LogEntry;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{basis::WithBasis, connection::Connection, json::Proto};
+
+const PAGE_SIZE: u32 = 1_000;
+
+/// An entry of a timeline with its outcome. Only an intent can have one.
+#[derive(Clone, Debug)]
+pub struct Action<'a> {
+    pub entry: &'a LogEntry,
+    /// It has its own basis: a verified intent may get its outcome from the stream.
+    pub outcome: Option<WithBasis<ActionOutcome<'a>>>,
+}
+
+/// The entry that reports how an action ended.
+#[derive(Clone, Copy, Debug)]
+pub struct ActionOutcome<'a> {
+    pub index: u64,
+    pub report: &'a v1::ActionOutcome,
+}
+
+impl Action<'_> {
+    /// Returns whether the agent reported success although the ledger did not allow the action.
+    pub fn ran_despite_block(&self) -> bool {
+        is_blocked(self.entry) && self.outcome.as_ref().is_some_and(|outcome| outcome.report.status() == v1::OutcomeStatus::Succeeded)
+    }
+
+    /// Returns whether it is an allowed intent without an outcome.
+    pub fn lacks_outcome(&self) -> bool {
+        self.outcome.is_none() && matches!(event_body(self.entry), Some(Body::ActionIntent(_))) && !is_blocked(self.entry)
+    }
+}
+
+pub fn event_body(entry: &LogEntry) -> Option<&Body> {
+    entry.event.as_ref()?.body.as_ref()
+}
+
+/// Returns whether an entry is the first report of something that an agent did or attempted.
+pub fn is_action(entry: &LogEntry) -> bool {
+    let acts = matches!(
+        event_body(entry),
+        Some(
+            Body::ActionIntent(_)
+                | Body::DataAccess(_)
+                | Body::MemoryAccess(_)
+                | Body::CredentialUsed(_)
+                | Body::SubAgentSpawned(_)
+                | Body::HandedOff(_)
+        )
+    );
+    acts && entry.same_call_as().is_none()
+}
+
+/// Returns whether the ledger judged an entry, and did not allow it.
+pub fn is_blocked(entry: &LogEntry) -> bool {
+    entry.decision.as_ref().is_some_and(|decision| decision.verdict() != Verdict::Allow)
+}
+
+/// Allowed intents that have no outcome, oldest first.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct UnresolvedIntents {
+    pub intents: Vec<Proto<v1::UnresolvedIntent>>,
+    /// Whether the limit cut the list short.
+    #[serde(skip)]
+    pub has_more: bool,
+}
+
+/// Lists the unresolved intents of a tenant, or with `*` of all tenants, optionally only those committed before a time.
+pub async fn unresolved(
+    tenant: &str,
+    before_unix_ns: Option<u64>,
+    limit: Option<u32>,
+    connection: &Connection,
+) -> Result<WithBasis<UnresolvedIntents>> {
+    let mut list = UnresolvedIntents::default();
+    let mut request = v1::ListUnresolvedRequest {
+        tenant_id: tenant.to_owned(),
+        page_size: limit.unwrap_or(PAGE_SIZE),
+        before_unix_ns: before_unix_ns.unwrap_or(0),
+        ..Default::default()
+    };
+    loop {
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.control_api().list_unresolved(request).await }
+        };
+        let page = connection.client.call(call).await?;
+        list.intents.extend(Proto::all(page.intents));
+        list.has_more = page.next_after != 0;
+        if !list.has_more || limit.is_some() {
+            return Ok(connection.reported(list));
+        }
+        (request.after_index, request.after_tenant_id) = (page.next_after, page.next_after_tenant_id);
+    }
+}

@@ -1,0 +1,221 @@
+//! Approval requests: the exact call that each would allow, and its state.
+
+mod call;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_ledger::limits::APPROVAL_WAITS_NS;
+use proofline_proto::v1::{self, Verdict, command::Action};
+use proofline_verifier::LogEntry;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub use self::call::{CallArguments, PendingCall};
+use crate::{
+    basis::WithBasis,
+    clock::now_ns,
+    connection::{Connection, Listing},
+    describe,
+    entry::{command_of, session_of},
+    json::{Proto, deref_to_message},
+};
+
+const PAGE_SIZE: u32 = 1_000;
+
+/// An approval request. Its call is checked against the digest that an approval would sign.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Approval {
+    #[serde(flatten)]
+    request: Proto<v1::Approval>,
+    pub call: PendingCall,
+    /// Whether an agent may still be waiting for the answer.
+    live: bool,
+}
+
+deref_to_message!(Approval, request, v1::Approval);
+
+/// The approval requests of a tenant, oldest first.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ApprovalList {
+    pub approvals: Vec<Approval>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ApprovalState {
+    Pending,
+    /// It was never answered, and nothing waits for it.
+    Stale(StaleReason),
+    /// It was granted or denied, and that answer is unused.
+    Resolved {
+        verdict: Verdict,
+        expires_unix_ns: u64,
+    },
+    Withdrawn {
+        by_index: u64,
+    },
+    Used {
+        by_index: u64,
+    },
+}
+
+/// Why nothing waits for an unanswered request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StaleReason {
+    /// The event happened long before the ledger recorded it.
+    Imported,
+    /// It got no answer within a day.
+    Expired,
+    /// The action, its run or its session ended with this entry.
+    Finished(u64),
+}
+
+/// Lists a tenant's requests, without reading their arguments. The active ones are those without an answer, stale ones included.
+pub async fn list(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<ApprovalList>> {
+    let call = |link, after| list_page(link, tenant, listing, after, PAGE_SIZE);
+    let requests = connection.all_pages(call, |page| (page.approvals, page.next_after)).await?;
+    Ok(connection.reported(ApprovalList { approvals: requests.into_iter().map(Approval::new).collect::<Result<_>>()? }))
+}
+
+/// Looks up the request of one intent, without reading its arguments.
+pub async fn find(intent: u64, tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<Option<Approval>>> {
+    let page = connection.client.call(|link| list_page(link, tenant, listing, intent.saturating_sub(1), 1)).await?;
+    let request = page.approvals.into_iter().find(|request| request.intent_index == intent);
+    Ok(connection.reported(request.map(Approval::new).transpose()?))
+}
+
+async fn list_page(
+    link: Link,
+    tenant: &str,
+    listing: Listing,
+    after_intent_index: u64,
+    page_size: u32,
+) -> Result<tonic::Response<v1::ListApprovalsResponse>, tonic::Status> {
+    let request =
+        v1::ListApprovalsRequest { tenant_id: tenant.to_owned(), answered: listing == Listing::All, page_size, after_intent_index };
+    link.control_api().list_approvals(request).await
+}
+
+impl Approval {
+    fn new(request: v1::Approval) -> Result<Self> {
+        let live = ApprovalState::at(&request, now_ns()) == ApprovalState::Pending;
+        Ok(Self { call: PendingCall::named(&request)?, request: Proto(request), live })
+    }
+
+    /// Fetches the call's arguments, and checks them against the digest. The log records the read.
+    pub async fn read_arguments(&mut self, connection: &Connection) -> Result<()> {
+        self.call = PendingCall::read(&self.request, connection).await?;
+        Ok(())
+    }
+
+    /// Returns the state now: a pending request expires with time alone.
+    pub fn state(&self) -> ApprovalState {
+        ApprovalState::at(self, now_ns())
+    }
+
+    pub fn is_pending(&self) -> bool {
+        self.state() == ApprovalState::Pending
+    }
+}
+
+impl ApprovalState {
+    fn at(request: &v1::Approval, now_ns: u64) -> Self {
+        // Nodes of earlier releases do not report when the event happened.
+        let is_imported =
+            request.observed_unix_ns != 0 && request.asked_unix_ns.saturating_sub(request.observed_unix_ns) > APPROVAL_WAITS_NS;
+        match request.verdict() {
+            Verdict::Unspecified if is_imported => Self::Stale(StaleReason::Imported),
+            Verdict::Unspecified if request.over_by_index != 0 => Self::Stale(StaleReason::Finished(request.over_by_index)),
+            Verdict::Unspecified if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Self::Stale(StaleReason::Expired),
+            Verdict::Unspecified => Self::Pending,
+            _ if request.withdrawn_index != 0 => Self::Withdrawn { by_index: request.withdrawn_index },
+            _ if request.used_by_index != 0 => Self::Used { by_index: request.used_by_index },
+            verdict => Self::Resolved { verdict, expires_unix_ns: request.expires_unix_ns },
+        }
+    }
+}
+
+impl fmt::Display for ApprovalState {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pending => out.write_str("waits"),
+            Self::Stale(StaleReason::Imported) => out.write_str("imported"),
+            Self::Stale(StaleReason::Expired) => out.write_str("expired"),
+            Self::Stale(StaleReason::Finished(index)) => write!(out, "over by entry {index}"),
+            Self::Resolved { verdict, expires_unix_ns } => {
+                write!(out, "{} until {}", describe::verdict(*verdict), describe::time(*expires_unix_ns))
+            }
+            Self::Withdrawn { by_index } => write!(out, "withdrawn by entry {by_index}"),
+            Self::Used { by_index } => write!(out, "used by entry {by_index}"),
+        }
+    }
+}
+
+/// Pending requests by intent index, kept current from a stream. A request that is resolved meanwhile stays, with its new state.
+#[derive(Clone, Debug, Default)]
+pub struct PendingApprovals(pub BTreeMap<u64, Approval>);
+
+impl PendingApprovals {
+    pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
+        let pending =
+            |list: ApprovalList| Self(list.approvals.into_iter().filter(Approval::is_pending).map(|it| (it.intent_index, it)).collect());
+        Ok(list(tenant, Listing::Active, connection).await?.map(pending))
+    }
+
+    /// Returns the intents whose requests these entries open or may resolve. They must be refetched: only the ledger knows whether an
+    /// intent repeats an earlier request.
+    pub fn affected_by(&self, entries: &[LogEntry]) -> BTreeSet<u64> {
+        let named = |entry: &LogEntry| match command_of(entry) {
+            Some(Action::ResolveApproval(it)) => Some(it.intent_index),
+            Some(Action::WithdrawApproval(it)) => Some(it.intent_index),
+            _ => entry.decision.as_ref().filter(|it| it.verdict() == Verdict::RequireApproval).map(|_| entry.index.0),
+        };
+        let sessions: BTreeSet<_> = entries.iter().map(session_of).collect();
+        let open = self.0.values().filter(|it| it.is_pending() && sessions.contains(it.session_id.as_str())).map(|it| it.intent_index);
+        entries.iter().filter_map(named).chain(open).collect()
+    }
+
+    /// Stores refetched requests.
+    pub fn merge(&mut self, mut refetched: Vec<Approval>) {
+        refetched.retain(|it| it.is_pending() || self.0.contains_key(&it.intent_index));
+        self.0.extend(refetched.into_iter().map(|it| (it.intent_index, it)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 2 * APPROVAL_WAITS_NS;
+
+    fn request(observed_unix_ns: u64, over_by_index: u64) -> v1::Approval {
+        v1::Approval { asked_unix_ns: NOW, observed_unix_ns, over_by_index, ..Default::default() }
+    }
+
+    #[test]
+    fn an_unanswered_request_is_pending_until_it_is_stale() {
+        let earlier_release = 0;
+        for (request, now, expected) in [
+            (request(NOW, 0), NOW, ApprovalState::Pending),
+            (request(earlier_release, 0), NOW, ApprovalState::Pending),
+            (request(1, 0), NOW, ApprovalState::Stale(StaleReason::Imported)),
+            (request(1, 7), NOW, ApprovalState::Stale(StaleReason::Imported)),
+            (request(NOW, 7), NOW, ApprovalState::Stale(StaleReason::Finished(7))),
+            (request(NOW, 0), NOW + APPROVAL_WAITS_NS + 1, ApprovalState::Stale(StaleReason::Expired)),
+        ] {
+            assert_eq!(ApprovalState::at(&request, now), expected, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn an_answered_request_is_never_stale() {
+        let granted = v1::Approval { verdict: Verdict::Allow.into(), expires_unix_ns: 5, ..request(1, 0) };
+        assert_eq!(ApprovalState::at(&granted, NOW), ApprovalState::Resolved { verdict: Verdict::Allow, expires_unix_ns: 5 });
+        assert_eq!(ApprovalState::at(&v1::Approval { used_by_index: 8, ..granted.clone() }, NOW), ApprovalState::Used { by_index: 8 });
+        assert_eq!(ApprovalState::at(&v1::Approval { withdrawn_index: 9, ..granted }, NOW), ApprovalState::Withdrawn { by_index: 9 });
+    }
+}

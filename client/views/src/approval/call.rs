@@ -1,0 +1,154 @@
+//! The call of a pending approval request in clear text, limited to what the approval binds.
+
+use std::fmt;
+
+use anyhow::{Result, bail};
+use proofline_client::PayloadRead;
+use proofline_ledger::approval_digest;
+use proofline_proto::v1;
+use proofline_verifier::{EntryIndex, escape};
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use crate::connection::Connection;
+
+/// Name of the payload that holds the arguments of a call.
+const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
+/// Recorded in the log with the reader's identity.
+const PURPOSE: &str = "an action that waits for an approval";
+const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
+
+/// The call that an approval would allow.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PendingCall {
+    /// The tool, and its server.
+    pub tool: String,
+    #[serde(flatten)]
+    pub arguments: CallArguments,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub enum CallArguments {
+    /// The arguments, verified against the digest that an approval signs.
+    #[serde(rename = "arguments")]
+    Verified(
+        #[serde(serialize_with = "as_json")]
+        #[schemars(with = "Value")]
+        String,
+    ),
+    /// Why the arguments are not shown.
+    #[serde(rename = "arguments_unseen")]
+    Unavailable(String),
+}
+
+/// Embeds arguments that are JSON as JSON, and any others as a string.
+fn as_json<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)).serialize(serializer)
+}
+
+impl PendingCall {
+    /// Reads the call with its arguments. The log records the read.
+    pub(super) async fn read(request: &v1::Approval, connection: &Connection) -> Result<Self> {
+        let named = Self::named(request)?;
+        let Some(intent) = &request.intent else { return Ok(named) };
+        let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
+        let found = connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await;
+        let arguments = match found {
+            Ok(PayloadRead::Given { content, .. }) => match is_bound(&content, &intent.action_digest) {
+                true => CallArguments::Verified(String::from_utf8_lossy(&content).into_owned()),
+                false => CallArguments::Unavailable("the kept arguments are not those that the approval would cover".to_owned()),
+            },
+            Ok(PayloadRead::Erased { by }) => CallArguments::Unavailable(format!("{NOT_KEPT}: entry {} erased them", by.0)),
+            Ok(PayloadRead::NotHeld(_)) => CallArguments::Unavailable(NOT_KEPT.to_owned()),
+            Err(error) => CallArguments::Unavailable(format!("its arguments cannot be read: {error}")),
+        };
+        Ok(Self { arguments, ..named })
+    }
+
+    /// Builds the call from the list entry alone, without arguments.
+    pub(super) fn named(request: &v1::Approval) -> Result<Self> {
+        let Some(intent) = &request.intent else {
+            let arguments = CallArguments::Unavailable("the node runs an older release, which does not show the call".to_owned());
+            return Ok(Self { tool: "?".to_owned(), arguments });
+        };
+        let digest = approval_digest(&request.tenant_id, &request.session_id, &request.agent_id, intent);
+        if digest.0.as_slice() != request.action_digest {
+            bail!("the node shows another action for entry {} than the approval would cover", request.intent_index);
+        }
+        let tool = intent.tool.clone().unwrap_or_default();
+        let name = if tool.name.is_empty() { intent.verb().as_str_name().to_ascii_lowercase() } else { tool.name };
+        let tool = if tool.server_id.is_empty() { name } else { format!("{name} of {}", tool.server_id) };
+        Ok(Self { tool, arguments: CallArguments::Unavailable(NOT_KEPT.to_owned()) })
+    }
+
+    /// Formats the call in one line of at most `characters`.
+    pub fn truncated(&self, characters: usize) -> String {
+        let whole = self.to_string();
+        match whole.char_indices().nth(characters) {
+            Some((end, _)) => format!("{}…", whole.get(..end).unwrap_or_default()),
+            None => whole,
+        }
+    }
+}
+
+impl fmt::Display for PendingCall {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.arguments {
+            CallArguments::Verified(text) => write!(out, "{} {}", escape(&self.tool), escape(text)),
+            CallArguments::Unavailable(why) => write!(out, "{} ({why})", escape(&self.tool)),
+        }
+    }
+}
+
+/// Checks the content against the digest: verbatim, or as JSON with sorted keys and no spaces.
+fn is_bound(content: &[u8], digest: &[u8]) -> bool {
+    let has_digest = |text: &[u8]| Sha256::digest(text).as_slice() == digest;
+    has_digest(content)
+        || serde_json::from_slice::<Value>(content).is_ok_and(|mut json| {
+            json.sort_all_objects();
+            has_digest(json.to_string().as_bytes())
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(tool: &str) -> v1::Approval {
+        let intent = v1::ActionIntent { tool: Some(v1::Tool { name: tool.to_owned(), ..Default::default() }), ..Default::default() };
+        let digest = approval_digest("acme", "s", "a", &intent).0.to_vec();
+        v1::Approval {
+            tenant_id: "acme".to_owned(),
+            session_id: "s".to_owned(),
+            agent_id: "a".to_owned(),
+            action_digest: digest,
+            intent: Some(intent),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn another_action_than_the_approval_binds_is_not_shown() {
+        let mut of = asked("refund");
+        assert!(PendingCall::named(&of).unwrap().to_string().starts_with("refund (nobody can see"));
+        of.intent.as_mut().unwrap().amount_minor = 7;
+        assert!(PendingCall::named(&of).is_err());
+    }
+
+    #[test]
+    fn arguments_are_those_of_the_digest_however_they_were_spaced() {
+        let digest = Sha256::digest(br#"{"a":1,"b":{"c":2,"d":3}}"#);
+        assert!(is_bound(br#"{"a":1,"b":{"c":2,"d":3}}"#, &digest));
+        assert!(is_bound(b"{ \"b\": {\"d\": 3, \"c\": 2},\n \"a\": 1 }", &digest));
+        assert!(!is_bound(br#"{"a":1,"b":{"c":2,"d":4}}"#, &digest));
+        assert!(!is_bound(b"{", &digest));
+    }
+
+    #[test]
+    fn a_long_call_is_cut_between_characters() {
+        let call = PendingCall { tool: "söng".to_owned(), arguments: CallArguments::Verified("{}".to_owned()) };
+        assert_eq!((call.truncated(3), call.truncated(20)), ("sön…".to_owned(), "söng {}".to_owned()));
+    }
+}

@@ -1,0 +1,271 @@
+//! The health of the cluster, as one node reports it.
+
+mod divergence;
+pub mod logs;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::{logs as log_numbers, v1};
+use proofline_verifier::escape;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub use self::divergence::Divergence;
+use self::divergence::DivergentPair;
+use crate::{
+    basis::WithBasis,
+    clock::{SECOND_NS, now_ns},
+    connection::Connection,
+    describe::ends_in,
+    json::Proto,
+};
+
+/// Far longer than a node takes to publish the index of what it has applied.
+const RECHECK_AFTER: Duration = Duration::from_millis(500);
+
+/// The nodes of the cluster, and its health.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ClusterStatus {
+    /// `ok`, `degraded`, `no_leader`, `no_quorum` or `diverged`.
+    state: &'static str,
+    pub status: Proto<v1::ClusterStatusResponse>,
+    /// Certificates that expire soon, the earliest first.
+    pub ending: Vec<CertificateExpiry>,
+    /// Present if entries were lost, and every action is denied until the recovery is confirmed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
+    /// Pairs of nodes with different states.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    diverged: Vec<DivergentPair>,
+    #[serde(skip)]
+    pub health: ClusterHealth,
+}
+
+/// Fetches the status, a second time if only that can show whether nodes have diverged.
+pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>> {
+    let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
+    let (mut status, mut earlier) = (connection.client.call(call).await?, Vec::new());
+    if Divergence::needs_recheck(&status.nodes) {
+        tokio::time::sleep(RECHECK_AFTER).await;
+        earlier = std::mem::replace(&mut status, connection.client.call(call).await?).nodes;
+    }
+    let health = ClusterHealth::of(&status, &earlier);
+    let is_successor = log_numbers::number(&status.origin) > 0;
+    let status = ClusterStatus {
+        state: health.as_str(),
+        ending: CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS).into_iter().collect(),
+        // The status is needed most when this second request fails.
+        unconfirmed: is_successor && logs::is_unconfirmed(&connection.with_short_timeout()).await.unwrap_or(false),
+        diverged: if let ClusterHealth::Diverged(divergence) = &health { divergence.pairs() } else { Vec::new() },
+        status: Proto(status),
+        health,
+    };
+    Ok(connection.reported(status))
+}
+
+impl ClusterStatus {
+    /// Describes what is wrong with the cluster, the most severe first.
+    pub fn problems(&self) -> Vec<String> {
+        let health = (self.health != ClusterHealth::Healthy).then(|| self.health.in_words());
+        health.into_iter().chain(unreached(&self.status.nodes)).chain(self.ending.iter().map(CertificateExpiry::in_words)).collect()
+    }
+}
+
+/// Describes the apply version in force, and what blocks an upgrade.
+pub fn version(status: &v1::ClusterStatusResponse) -> String {
+    let answering = status.nodes.iter().filter(|node| node.error.is_empty());
+    let known = |node: &v1::NodeStatus| node.apply_version_known.max(1);
+    let newest = answering.clone().map(known).max().unwrap_or_default();
+    // The first release does not report it.
+    let in_force = status.apply_version.max(1);
+    let old: Vec<_> = answering.clone().filter(|node| known(node) < in_force).map(|node| node.name.as_str()).collect();
+    if !old.is_empty() {
+        return format!("{in_force}, WHICH {} DOES NOT KNOW: install a newer release there", old.join(", "));
+    }
+    let behind: Vec<_> = answering.filter(|node| known(node) < newest).map(|node| node.name.as_str()).collect();
+    match (newest > in_force, behind.is_empty()) {
+        (false, _) => in_force.to_string(),
+        (true, true) => format!("{in_force}; every answering node supports {newest}"),
+        (true, false) => format!("{in_force}; {} supports no later one, the others support {newest}", behind.join(", ")),
+    }
+}
+
+/// Lists reachable nodes that cannot call other reachable nodes. They cannot lead, and nothing else shows it.
+pub fn unreached(nodes: &[v1::NodeStatus]) -> impl Iterator<Item = String> {
+    nodes.iter().filter(|node| node.error.is_empty()).flat_map(|node| {
+        node.unreached.iter().filter_map(|of| {
+            let called = nodes.iter().find(|other| other.node_id == of.node_id && other.error.is_empty())?;
+            Some(format!("{} CANNOT CALL {}, so it cannot lead: {}", node.name, called.name, escape(&of.reason)))
+        })
+    })
+}
+
+/// Counts the entries of a log, and names it unless it is the first: a node may be a log behind.
+fn count(size: u64) -> String {
+    match log_numbers::log_of(size) {
+        0 => size.to_string(),
+        log => format!("{} in log {log}", log_numbers::within(size)),
+    }
+}
+
+/// Returns a node's name, role, address, entries, checkpoint, Raft index, clock offset, version and error.
+pub fn row(node: &v1::NodeStatus) -> [String; 9] {
+    let answers = node.error.is_empty();
+    let known = |value: String| if answers { value } else { "-".to_owned() };
+    let role = node.role().as_str_name().trim_start_matches("NODE_ROLE_").to_ascii_lowercase();
+    [
+        node.name.clone(),
+        known(role),
+        node.client_address.clone(),
+        known(count(node.tree_size)),
+        known(count(node.checkpoint_size)),
+        known(node.applied_log_index.to_string()),
+        known(format!("{:+} ms", node.clock_offset_ms)),
+        known(if node.commit.is_empty() { node.version.clone() } else { format!("{} ({})", node.version, node.commit) }),
+        node.error.clone(),
+    ]
+}
+
+/// A certificate or a root that expires soon.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+pub struct CertificateExpiry {
+    #[serde(skip)]
+    seconds_left: u64,
+    what: String,
+    kind: String,
+    days_left: u64,
+}
+
+impl CertificateExpiry {
+    /// Lists each once, the earliest first, even if several nodes report it or one node uses what others store for it.
+    fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
+        let all = || nodes.iter().flat_map(|node| &node.ending);
+        let is_used = |kept: &v1::EndingCertificate| {
+            all().any(|it| it.kind != kept.kind && (&it.what, it.not_after_unix_s) == (&kept.what, kept.not_after_unix_s))
+        };
+        let expiry = |it: &v1::EndingCertificate| {
+            let seconds_left = it.not_after_unix_s.saturating_sub(now_s);
+            Self { seconds_left, what: it.what.clone(), kind: it.kind.clone(), days_left: seconds_left / 86_400 }
+        };
+        all().filter(|it| it.kind != "kept" || !is_used(it)).map(expiry).collect()
+    }
+
+    pub fn in_words(&self) -> String {
+        let when = ends_in(self.seconds_left);
+        match self.kind.as_str() {
+            "root" => format!("the {} {when}", self.what),
+            "kept" => format!("the certificate of {} {when}", self.what),
+            kind => format!("the {kind} certificate of {} {when}", self.what),
+        }
+    }
+}
+
+/// The health of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClusterHealth {
+    Healthy,
+    NoLeader,
+    /// Fewer than a majority respond, even if the node that was called still reports a leader.
+    NoQuorum(Vec<String>),
+    Degraded(Vec<String>),
+    Diverged(Divergence),
+}
+
+impl ClusterHealth {
+    /// `earlier` is the previous status, if it was fetched twice.
+    fn of(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
+        if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
+            return Self::Diverged(divergence);
+        }
+        let missing: Vec<_> = status.nodes.iter().filter(|node| !node.error.is_empty()).map(|node| node.name.clone()).collect();
+        match status.leader_id {
+            _ if missing.len() * 2 >= status.nodes.len() => Self::NoQuorum(missing),
+            0 => Self::NoLeader,
+            _ if missing.is_empty() => Self::Healthy,
+            _ => Self::Degraded(missing),
+        }
+    }
+
+    fn as_str(&self) -> &'static str {
+        match self {
+            Self::Healthy => "ok",
+            Self::NoLeader => "no_leader",
+            Self::NoQuorum(_) => "no_quorum",
+            Self::Degraded(_) => "degraded",
+            Self::Diverged(_) => "diverged",
+        }
+    }
+
+    pub fn in_words(&self) -> String {
+        match self {
+            Self::Healthy => "ok".to_owned(),
+            Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
+            Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
+            Self::Degraded(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
+            Self::Diverged(divergence) => format!("DIVERGED: {divergence}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(size: u64, root: u8, error: &str) -> v1::NodeStatus {
+        let name = format!("node-{root}");
+        v1::NodeStatus {
+            node_id: root.into(),
+            name,
+            tree_size: size,
+            log_root: vec![root; 32],
+            error: error.to_owned(),
+            ..Default::default()
+        }
+    }
+
+    fn health(nodes: Vec<v1::NodeStatus>) -> ClusterHealth {
+        ClusterHealth::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() }, &[])
+    }
+
+    #[test]
+    fn nodes_that_lag_behind_are_no_divergence() {
+        assert_eq!(health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]), ClusterHealth::Healthy);
+    }
+
+    #[test]
+    fn two_roots_of_one_size_are_proof_that_a_node_is_wrong() {
+        let health = health(vec![node(7, 1, ""), node(7, 2, ""), node(7, 1, "unreachable")]);
+        assert_eq!(health.as_str(), "diverged");
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_degrades_the_cluster() {
+        assert_eq!(health(vec![node(7, 1, ""), node(7, 1, ""), node(0, 2, "unreachable")]).as_str(), "degraded");
+    }
+
+    #[test]
+    fn what_ends_is_told_once_the_earliest_first() {
+        let ending =
+            |what: &str, kind: &str, end| v1::EndingCertificate { what: what.to_owned(), kind: kind.to_owned(), not_after_unix_s: end };
+        let (root, gateway) = (ending("peers' root", "root", 3 * 86_400), ending("spiffe://a/gateway", "kept", 200_000));
+        let own = ending("spiffe://a/node/node-1", "peer_tls", 50);
+        let kept = ending("spiffe://a/node/node-1", "kept", 50);
+        let nodes = [vec![root.clone(), gateway.clone(), own], vec![root, gateway, kept]];
+        let nodes = nodes.map(|ending| v1::NodeStatus { ending, ..Default::default() });
+        let told: Vec<_> = CertificateExpiry::of(&nodes, 100).iter().map(CertificateExpiry::in_words).collect();
+        let expected = [
+            "the peer_tls certificate of spiffe://a/node/node-1 HAS ENDED",
+            "the certificate of spiffe://a/gateway ends in 2 days",
+            "the peers' root ends in 2 days",
+        ];
+        assert_eq!(told, expected);
+    }
+
+    #[test]
+    fn a_leader_without_a_majority_is_no_quorum() {
+        let health = health(vec![node(7, 1, ""), node(0, 2, "unreachable"), node(0, 3, "unreachable")]);
+        assert_eq!(health.as_str(), "no_quorum");
+    }
+}

@@ -1,0 +1,108 @@
+//! The logs of a ledger: how each ended, and which endpoints serve it.
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::{logs, v1};
+use proofline_verifier::{KeyName, SignatureType, VerifierKey};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::task::JoinSet;
+
+use crate::{basis::WithBasis, connection::Connection, json::Decimal};
+
+/// The logs of a ledger, oldest first.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LogList {
+    pub logs: Vec<LogSummary>,
+    /// Whether entries were lost, and every action is denied until the recovery is confirmed.
+    pub unconfirmed: bool,
+    /// What the nodes reported without a proof.
+    pub not_proven: Vec<&'static str>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LogSummary {
+    pub number: u32,
+    pub origin: String,
+    pub verifier_key: String,
+    /// Null for the current log.
+    pub ended: Option<LogEnd>,
+    /// The endpoints of the profile that serve it.
+    pub served_by: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LogEnd {
+    pub entries: Decimal,
+    pub reason: String,
+    pub signed_by: Vec<String>,
+    after_loss: bool,
+    lost_entries: Decimal,
+    #[serde(skip)]
+    pub loss: Option<v1::Loss>,
+}
+
+pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
+    let all = match connection.client.learn_logs().await?.summaries() {
+        [] => connection.client.call(list_logs).await?.logs,
+        several => several.to_vec(),
+    };
+    let responses = list_logs_on_all_nodes(connection).await;
+    let summary = |log: &v1::LogSummary| {
+        // A lost machine that came back has the log, but not its end.
+        let is_same = |its: &v1::LogSummary| its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some();
+        let serving = responses.iter().filter(|(_, response)| response.logs.iter().any(is_same));
+        let ended = log.end.as_ref().and_then(|end| {
+            let order = end.end_log()?;
+            Some(LogEnd {
+                entries: logs::within(end.size).into(),
+                reason: order.reason,
+                signed_by: end.order.iter().flat_map(|order| &order.signatures).map(|by| by.operator_id.clone()).collect(),
+                after_loss: order.loss.is_some(),
+                lost_entries: order.loss.as_ref().map_or(0, |loss| loss.lost().end - loss.size).into(),
+                loss: order.loss.map(|loss| *loss),
+            })
+        });
+        Ok(LogSummary {
+            number: logs::number(&log.origin),
+            origin: log.origin.clone(),
+            verifier_key: verifier_key(&log.origin, &log.log_public_key)?,
+            ended,
+            served_by: serving.map(|(endpoint, _)| endpoint.clone()).collect(),
+        })
+    };
+    Ok(connection.reported(LogList {
+        logs: all.iter().map(summary).collect::<Result<_>>()?,
+        unconfirmed: responses.iter().any(|(_, response)| response.unconfirmed && response.logs.len() == all.len()),
+        not_proven: vec!["this list is the word of the nodes; `proofline cluster trust-policy` verifies it"],
+    }))
+}
+
+/// Returns whether a recovery that lost entries awaits its confirmation.
+pub async fn is_unconfirmed(connection: &Connection) -> Result<bool> {
+    Ok(connection.client.call(list_logs).await?.unconfirmed)
+}
+
+/// Formats a log's key as trust policies name it.
+pub fn verifier_key(origin: &str, public_key: &[u8]) -> Result<String> {
+    Ok(VerifierKey::new(KeyName::parse(origin)?, SignatureType::Ed25519, public_key)?.to_string())
+}
+
+async fn list_logs(link: Link) -> Result<tonic::Response<v1::ListLogsResponse>, tonic::Status> {
+    link.logs_api().list_logs(v1::ListLogsRequest {}).await
+}
+
+/// Calls every node and server of ended logs once, and returns the responses by endpoint.
+async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
+    let client = connection.with_short_timeout().client;
+    let mut links: Vec<_> = (0..=client.newest_log()).flat_map(|log| client.of_log(log).links().to_vec()).collect();
+    links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
+    links.dedup_by(|one, other| one.endpoint() == other.endpoint());
+    let within = client.retry().within;
+    let ask = |link: Link| async move {
+        Some((link.endpoint().to_owned(), tokio::time::timeout(within, list_logs(link)).await.ok()?.ok()?.into_inner()))
+    };
+    let mut answers: Vec<_> = links.into_iter().map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect();
+    answers.sort_by(|one, other| one.0.cmp(&other.0));
+    answers
+}

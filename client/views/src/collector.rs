@@ -1,0 +1,108 @@
+//! Collectors: their registrations, their activity, and the head of a lane.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::LogEntry;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::WithBasis,
+    clock::{HOUR_NS, now_ns},
+    connection::Connection,
+    entry::command_of,
+    json::Proto,
+    lineage,
+};
+
+const PAGE_SIZE: u32 = 500;
+
+/// Collectors, revoked ones included.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CollectorList {
+    pub collectors: Vec<Proto<v1::CollectorSummary>>,
+}
+
+/// Lists the collectors of one tenant, or of all.
+pub async fn list(tenant: Option<&str>, connection: &Connection) -> Result<WithBasis<CollectorList>> {
+    let tenant = tenant.unwrap_or_default();
+    let call = |link: Link, after_collector_id| {
+        let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
+        async move { link.control_api().list_collectors(request).await }
+    };
+    let mut summaries = connection.all_pages(call, |page| (page.collectors, page.next_after)).await?;
+    // A node of an earlier release ignores the tenant.
+    summaries.retain(|it| tenant.is_empty() || it.registration.as_ref().is_some_and(|registration| registration.tenant_id == tenant));
+    Ok(connection.reported(CollectorList { collectors: Proto::all(summaries) }))
+}
+
+impl CollectorList {
+    pub fn registrations(&self) -> impl Iterator<Item = &v1::RegisterCollector> {
+        self.collectors.iter().filter_map(|it| it.registration.as_ref())
+    }
+
+    /// Returns the tenants that have a collector. The ledger has no other list of tenants.
+    pub fn tenants(&self) -> BTreeSet<String> {
+        self.registrations().map(|it| it.tenant_id.clone()).collect()
+    }
+}
+
+/// Returns the lineage key of a collector.
+pub fn key(registration: &v1::RegisterCollector) -> v1::Key {
+    lineage::key(&registration.tenant_id, Dimension::Collector, &registration.collector_id)
+}
+
+/// A collector that is not revoked, with its entry count in the current quota hour.
+#[derive(Clone, Debug)]
+pub struct CollectorActivity {
+    pub registration: v1::RegisterCollector,
+    pub count: v1::KeyCount,
+}
+
+impl CollectorActivity {
+    pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Vec<Self>>> {
+        let listed = list(Some(tenant), connection).await?.value.collectors;
+        let active: Vec<_> = listed.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.0.registration).collect();
+        let counts = lineage::count(&active.iter().map(key).collect::<Vec<_>>(), now_ns() / HOUR_NS * HOUR_NS, connection).await?;
+        Ok(counts.map(|counts| active.into_iter().zip(counts).map(|(registration, count)| Self { registration, count }).collect()))
+    }
+
+    /// Applies a streamed entry: adds a new collector, or updates the time of a collector's last entry.
+    pub fn apply(all: &mut Vec<Self>, entry: &LogEntry) {
+        if let Some(v1::command::Action::RegisterCollector(registration)) = command_of(entry)
+            && all.iter().all(|it| it.registration.collector_id != registration.collector_id)
+        {
+            all.push(Self { registration, count: v1::KeyCount { last_unix_ns: entry.committed_unix_ns, ..Default::default() } });
+        }
+        let v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. }) = &entry.body else { return };
+        for it in all.iter_mut().filter(|it| it.registration.collector_id == at.collector_id) {
+            it.count.last_unix_ns = it.count.last_unix_ns.max(entry.committed_unix_ns);
+        }
+    }
+}
+
+/// The newest batch of a collector's lane.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LaneHead {
+    /// `never opened`, `open` or `closed`.
+    pub state: &'static str,
+    pub head: Proto<v1::GetCollectorHeadResponse>,
+}
+
+/// Fetches the head of a lane. Only the collector itself may call this.
+pub async fn head(id: &str, lane: u32, connection: &Connection) -> Result<WithBasis<LaneHead>> {
+    let call = |link: Link| {
+        let request = v1::GetCollectorHeadRequest { collector_id: id.to_owned(), lane };
+        async move { link.ingest_api().get_collector_head(request).await }
+    };
+    let head = connection.client.call(call).await?;
+    let state = match (head.epoch, head.closed) {
+        (0, _) => "never opened",
+        (_, true) => "closed",
+        (_, false) => "open",
+    };
+    Ok(connection.reported(LaneHead { state, head: Proto(head) }))
+}

@@ -1,0 +1,217 @@
+//! A connection to one ledger: the profile, the client, the trust policy and the stored checkpoints.
+
+mod certificate;
+mod last_node;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Once},
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall};
+use proofline_proto::logs;
+use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
+
+use tonic::{Response, Status};
+
+use self::last_node::LastNodeCache;
+
+/// Time that a node may lag behind the held checkpoint before that is an error.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for optional lookups.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One ledger, as a profile describes it.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    pub profile: Profile,
+    pub client: Client,
+    held: HeldCheckpoints,
+    warned: Arc<Once>,
+    policy_warned: Arc<Once>,
+    warn: fn(&str),
+    _last_node: Arc<LastNodeCache>,
+}
+
+#[derive(Clone, Debug)]
+pub struct ConnectionOptions {
+    pub profile: PathBuf,
+    /// The file of stored checkpoints. The default is next to the profile.
+    pub held: Option<PathBuf>,
+    /// The only node to use, as host or host:port.
+    pub node: Option<String>,
+    /// How long a call is retried.
+    pub timeout: Duration,
+    /// Gets each warning, as one escaped line.
+    pub warn: fn(&str),
+}
+
+/// Whether a list includes what is over: released, closed or answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    Active,
+    All,
+}
+
+impl Listing {
+    /// Converts a flag such as `--released`.
+    pub fn all_if(flag: bool) -> Self {
+        if flag { Self::All } else { Self::Active }
+    }
+}
+
+/// A checkpoint that was verified and compared.
+#[derive(Clone, Debug)]
+pub struct CheckedCheckpoint {
+    pub note: Vec<u8>,
+    pub checkpoint: VerifiedCheckpoint,
+    pub comparison: Comparison,
+}
+
+impl Connection {
+    /// Reads the profile. Connections are made on first use.
+    pub fn new(options: ConnectionOptions) -> Result<Self> {
+        let ConnectionOptions { profile: path, held, node, timeout, warn } = options;
+        let profile = Profile::load(&path)?;
+        let profile = match &node {
+            Some(node) => profile.only(node)?,
+            None => profile,
+        };
+        let retry = RetryPolicy { within: timeout, attempt: RetryPolicy::default().attempt.min(timeout) };
+        let client = Client::connect(&profile, retry)?.telling_slow(move |slow| warn(&slow_call_message(&slow)));
+        let (client, last_node) = LastNodeCache::begin(client, &path);
+        let (warned, policy_warned) = (Arc::new(Once::new()), Arc::new(Once::new()));
+        Ok(Self { profile, client, held: held_beside(&path, held), warned, policy_warned, warn, _last_node: Arc::new(last_node) })
+    }
+
+    pub(crate) fn warn(&self, message: &str) {
+        (self.warn)(&escape(message));
+    }
+
+    /// Returns the same connection with a short timeout, for optional lookups.
+    pub fn with_short_timeout(&self) -> Self {
+        let within = SHORT_TIMEOUT.min(self.client.retry().within);
+        let client = self.client.with_retry(RetryPolicy { within, attempt: self.client.retry().attempt.min(within) });
+        Self { client, ..self.clone() }
+    }
+
+    /// Reads the trust policy, with the planned log changes that were followed before.
+    pub fn policy(&self) -> Result<Policy> {
+        let policy = self.profile.load_policy()?;
+        self.policy_warned.call_once(|| policy.warnings().for_each(|warning| self.warn(&format!("warning: {warning}"))));
+        Ok(self.held.remembered(&policy)?)
+    }
+
+    /// Returns the trust policy for a checkpoint that was just fetched, which may belong to a new log.
+    pub async fn policy_for(&self, note: &[u8]) -> Result<Policy> {
+        Ok(self.client.policy_for(&self.policy()?, note).await)
+    }
+
+    /// Returns the ended logs that the trust policy pins, oldest first.
+    pub fn ended_logs(&self) -> Result<Vec<EndedLog>> {
+        Ok(self.policy()?.ended_logs(&self.profile.origin).cloned().collect())
+    }
+
+    /// Says for each log which entries are known to be lost.
+    pub fn losses(&self) -> Result<Vec<String>> {
+        Ok(self.ended_logs()?.iter().filter_map(|ended| ended.end().lost_in_words()).collect())
+    }
+
+    /// Returns the client of one log, which must exist, or that of all logs.
+    pub async fn client_for(&self, log: Option<u32>) -> Result<Client> {
+        let Some(log) = log else { return Ok(self.client.clone()) };
+        let newest = self.client.learn_logs().await?.newest();
+        anyhow::ensure!(log <= newest, "there is no log {log}: the newest is log {newest}");
+        Ok(self.client.of_log(log))
+    }
+
+    /// Returns a path beside the profile.
+    pub fn beside_profile(&self, name: &str) -> PathBuf {
+        self.profile.path.parent().unwrap_or(Path::new("")).join(name)
+    }
+
+    /// Waits until earlier writes are readable. On failure it only warns: reads must also work without a majority.
+    pub async fn catch_up(&self) {
+        if let Err(error) = self.with_short_timeout().client.all_published().await {
+            self.warn(&format!("the newest entries may be missing: {error}"));
+        }
+    }
+
+    /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next page.
+    pub(crate) async fn all_pages<P, T, A, F, Fut>(&self, ask: F, take: impl Fn(P) -> (Vec<T>, A)) -> Result<Vec<T>, CallError>
+    where
+        A: Clone + Default + PartialEq,
+        F: Fn(Link, A) -> Fut,
+        Fut: Future<Output = Result<Response<P>, Status>>,
+    {
+        let (mut found, mut after) = (Vec::new(), A::default());
+        loop {
+            let (rows, next) = take(self.client.call(|link| ask(link, after.clone())).await?);
+            found.extend(rows);
+            if next == A::default() {
+                return Ok(found);
+            }
+            after = next;
+        }
+    }
+
+    /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch up.
+    pub async fn compare(&self, note: &[u8]) -> Result<()> {
+        let (policy, until) = (self.policy()?, Instant::now() + CATCH_UP_TIMEOUT);
+        loop {
+            match self.held.compare(&self.client, &policy, note).await {
+                Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
+                compared => return self.warn_of_unproven(&compared?.0),
+            }
+        }
+    }
+
+    /// Like `compare`, for a result that must be current: a checkpoint older than the held one is an error.
+    pub async fn compare_newest(&self, note: &[u8]) -> Result<()> {
+        self.warn_of_unproven(&self.held.compare_newest(&self.client, &self.policy()?, note).await?)
+    }
+
+    /// Returns the held checkpoints that are not yet proven to lead to the ends of their logs.
+    pub fn unproven(&self) -> Result<Vec<Checkpoint>> {
+        Ok(self.held.unproven(&self.profile.load_policy()?, &self.profile.origin)?)
+    }
+
+    fn warn_of_unproven(&self, compared: &VerifiedCheckpoint) -> Result<()> {
+        let unproven = if compared.log() == 0 { Vec::new() } else { self.unproven()? };
+        if let Some(log) = unproven.iter().map(|held| logs::log_of(held.size.0)).find(|log| *log < compared.log()) {
+            self.warned.call_once(|| {
+                self.warn(&format!("warning: nobody serves log {log}, so the checkpoint held of it is not compared with its end yet"));
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the checkpoints that are held of the logs of this ledger.
+    pub fn held_checkpoints(&self) -> Result<Vec<Vec<u8>>> {
+        Ok(self.held.of_ledger(&self.profile.origin)?.into_iter().map(String::into_bytes).collect())
+    }
+
+    /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
+    pub async fn checked_checkpoint(&self) -> Result<CheckedCheckpoint> {
+        let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;
+        self.warn_of_unproven(&checkpoint)?;
+        Ok(CheckedCheckpoint { note, checkpoint, comparison })
+    }
+}
+
+/// Opens the stored checkpoints in `file`, or else those next to a profile.
+pub fn held_beside(profile: &Path, file: Option<PathBuf>) -> HeldCheckpoints {
+    HeldCheckpoints::at(&file.unwrap_or_else(|| profile.with_extension("held.json")))
+}
+
+/// Formats the notice that a call is still being retried.
+fn slow_call_message(slow: &SlowCall) -> String {
+    let SlowCall { waited, within, last } = slow;
+    let left = within.saturating_sub(*waited).as_secs();
+    let met = last.as_ref().map_or_else(String::new, |(endpoint, fault)| format!("; last, {endpoint}: {fault}"));
+    escape(&format!("no answer for {} s, trying for {left} s more{met} (`proofline cluster status` shows who answers)", waited.as_secs()))
+        .to_string()
+}

@@ -1,0 +1,34 @@
+//! Renews the profile's certificate: a command exits before the client's background renewal would run.
+
+use std::time::Duration;
+
+use proofline_client::OwnCertificate;
+
+use super::Connection;
+use crate::describe::ends_in;
+
+/// Timeout for a renewal.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
+
+impl Connection {
+    /// Fetches a newer certificate if the current one expires soon, and warns if no node has one.
+    pub async fn renew_certificate_if_due(&self) {
+        let client = &self.client;
+        // If the file is unreadable, the command has already reported that.
+        let present = || client.certificate().ok().flatten();
+        if !present().is_some_and(|held| held.is_due()) {
+            return;
+        }
+        let looked = tokio::time::timeout(RENEWAL_TIMEOUT, client.renew_certificate()).await;
+        let reason = match looked {
+            Ok(Ok(_)) => "no node has a newer one".to_owned(),
+            Ok(Err(error)) => format!("a newer one could not be fetched: {error}"),
+            Err(_) => "no node answered in time whether there is a newer one".to_owned(),
+        };
+        if let Some(left) = present().as_ref().map(OwnCertificate::left).filter(|left| *left < WARNING_PERIOD) {
+            let told = format!("the certificate of this profile {}, and {reason}", ends_in(left.as_secs()));
+            self.warn(&format!("{told}; ask the keeper of the root keys to renew it"));
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! What happened after a containment began: verdicts, denied actions that ran anyway, and outlet deliveries.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::v1::{self, entry_core::Body};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::list::Containment;
+use crate::{basis::WithBasis, connection::Connection, describe, entry::DecodedEntry, json::Decimal};
+
+const PAGE_SIZE: u32 = 50;
+
+/// Counts over the entries that followed a containment.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct ContainmentEffect {
+    pub containment: Containment,
+    /// The number of covered events, by verdict.
+    pub verdicts: BTreeMap<&'static str, Decimal>,
+    /// The last covered event.
+    pub last_event: Option<LastEvent>,
+    /// Covered events that were allowed. A correct ledger has none.
+    pub allowed: Vec<Decimal>,
+    /// Denied actions that ran anyway, each once, ordered by intent.
+    pub carried_out: Vec<BlockedAction>,
+    /// Entries that reject an event of a sealed session.
+    pub rejected: Vec<Decimal>,
+    /// Whether `rejected` is incomplete, as before apply version 2.
+    pub rejected_unknown: bool,
+    /// The newest attempt of each outlet message, by entry, ordinal and outlet.
+    #[serde(skip)]
+    pub deliveries: BTreeMap<(u64, u32, String), DeliveryAttempt>,
+    #[serde(skip)]
+    cursor: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+pub struct LastEvent {
+    pub index: Decimal,
+    /// The time since the containment began.
+    pub delay_ns: Decimal,
+}
+
+/// A denied action that an outcome reports as done.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct BlockedAction {
+    /// The first outcome that reports it.
+    pub index: Decimal,
+    pub intent_index: Decimal,
+    pub tool: String,
+    pub resource: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct DeliveryAttempt {
+    pub delivery: v1::OutletDelivery,
+    pub delay_ns: u64,
+}
+
+/// An entry that followed a containment.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct EffectEntry {
+    pub index: Decimal,
+    /// The time since the containment began.
+    pub delay_ns: Decimal,
+    pub entry: DecodedEntry,
+    #[serde(skip)]
+    pub carried_out: Option<BlockedAction>,
+}
+
+/// What a containment blocked, what ran despite it, and which outlets were notified.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct EffectReport {
+    #[serde(flatten)]
+    pub effect: ContainmentEffect,
+    pub entries: Vec<EffectEntry>,
+}
+
+impl EffectReport {
+    pub async fn load(id: u64, tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
+        let mut entries = Vec::new();
+        let effect = ContainmentEffect::default().update(id, tenant, connection, |entry| entries.push(entry)).await?;
+        Ok(effect.map(|effect| Self { effect, entries }))
+    }
+}
+
+impl ContainmentEffect {
+    /// Fetches and counts the entries since the last update, and passes each to `each`.
+    pub async fn update(
+        mut self,
+        id: u64,
+        tenant: &str,
+        connection: &Connection,
+        mut each: impl FnMut(EffectEntry),
+    ) -> Result<WithBasis<Self>> {
+        loop {
+            let after_index = self.cursor;
+            let call = |link: Link| {
+                let request =
+                    v1::AfterContainmentRequest { tenant_id: tenant.to_owned(), containment_id: id, after_index, page_size: PAGE_SIZE };
+                async move { link.control_api().after_containment(request).await }
+            };
+            let page = connection.client.call(call).await?;
+            (self.containment, self.rejected_unknown) = (page.containment.unwrap_or_default().into(), page.rejected_unknown);
+            for entry in page.entries {
+                each(self.add(entry)?);
+            }
+            if page.next_after <= after_index {
+                return Ok(connection.reported(self));
+            }
+            self.cursor = page.next_after;
+        }
+    }
+
+    /// Counts the covered events that were not allowed.
+    pub fn blocked(&self) -> u64 {
+        self.verdicts.values().map(|count| count.0).sum::<u64>() - self.allowed.len() as u64
+    }
+
+    fn add(&mut self, after: v1::AfterEntry) -> Result<EffectEntry> {
+        let (entry, index, delay_ns) = (DecodedEntry::new(&after.entry)?, Decimal(after.index), Decimal(after.delay_ns));
+        self.cursor = after.index;
+        match (entry.body(), entry.verdict()) {
+            (Some(Body::Event(_)), Some(verdict)) => {
+                self.verdicts.entry(describe::verdict(verdict)).or_default().0 += 1;
+                self.last_event = Some(LastEvent { index, delay_ns });
+                self.allowed.extend((verdict == v1::Verdict::Allow).then_some(index));
+            }
+            (Some(Body::Rejection(_)), _) => self.rejected.push(index),
+            (Some(Body::OutletDelivery(it)), _) => {
+                let attempt = DeliveryAttempt { delivery: it.clone(), delay_ns: after.delay_ns };
+                self.deliveries.insert((it.entry_index, it.ordinal, it.outlet_id.clone()), attempt);
+            }
+            _ => {}
+        }
+        let carried_out =
+            after.carried_out.map(|it| BlockedAction { index, intent_index: it.intent_index.into(), tool: it.tool, resource: it.resource });
+        if let Some(action) = &carried_out
+            && let Err(position) = self.carried_out.binary_search_by_key(&action.intent_index, |it| it.intent_index)
+        {
+            self.carried_out.insert(position, action.clone());
+        }
+        Ok(EffectEntry { index, delay_ns, entry, carried_out })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use serde_json::json;
+
+    use super::*;
+
+    fn outcome(index: u64, intent_index: u64, resource: &str) -> v1::AfterEntry {
+        let outcome = v1::ActionOutcome { status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+        let event = v1::Event { body: Some(v1::event::Body::ActionOutcome(outcome)), ..Default::default() };
+        let core = v1::EntryCore {
+            index,
+            decision: Some(v1::Decision { verdict: v1::Verdict::Deny.into(), ..Default::default() }),
+            body: Some(Body::Event(v1::RecordedEvent { at: None, event: event.encode_to_vec().into() })),
+            ..Default::default()
+        };
+        let entry = v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec();
+        let action = v1::DeniedAction { intent_index, tool: "refund".to_owned(), resource: resource.to_owned() };
+        v1::AfterEntry { index, delay_ns: 1, entry, carried_out: (intent_index != 0).then_some(action) }
+    }
+
+    #[test]
+    fn an_action_that_ran_despite_the_block_counts_once_by_its_first_outcome() {
+        let mut effect = ContainmentEffect::default();
+        for entry in [outcome(8, 0, ""), outcome(9, 5, "crm://7"), outcome(10, 5, "crm://7"), outcome(11, 4, "crm://8")] {
+            effect.add(entry).unwrap();
+        }
+        let expected = json!([
+            { "index": "11", "intent_index": "4", "tool": "refund", "resource": "crm://8" },
+            { "index": "9", "intent_index": "5", "tool": "refund", "resource": "crm://7" },
+        ]);
+        assert_eq!(serde_json::to_value(&effect).unwrap()["carried_out"], expected);
+        assert_eq!((effect.blocked(), effect.allowed.len()), (4, 0));
+    }
+}

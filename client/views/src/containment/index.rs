@@ -1,0 +1,180 @@
+//! The containments of a tenant and the states of some subjects, kept current from a stream.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use proofline_client::SessionName;
+use proofline_proto::v1::{self, ContainmentChange as Change, TargetKind, entry_core::Body};
+use proofline_verifier::LogEntry;
+
+use super::{
+    list::{self, Containment},
+    state::ContainmentState,
+};
+use crate::{
+    basis::{Basis, WithBasis},
+    connection::{Connection, Listing},
+    entry::{command_of, session_of},
+    error::is_unknown_session,
+    lineage::{self, LiveLineage, ProofStatus},
+};
+
+/// A tenant's containments, and the state that a node last reported for each tracked subject.
+#[derive(Clone, Debug, Default)]
+pub struct ContainmentIndex {
+    pub containments: Vec<Containment>,
+    tenant: String,
+    sessions: Vec<v1::SessionSummary>,
+    states: BTreeMap<(TargetKind, String), ContainmentState>,
+}
+
+impl ContainmentIndex {
+    /// Fetches the containments, and the states of `subjects`.
+    pub async fn load(tenant: &str, subjects: &[v1::Target], listing: Listing, connection: &Connection) -> Result<WithBasis<Self>> {
+        let containments = list::list(tenant, listing, connection).await?.value.containments;
+        Self { containments, tenant: tenant.to_owned(), ..Self::default() }.track(subjects, connection).await
+    }
+
+    /// Fetches the containments in force, and the states of sessions that are already listed.
+    pub async fn of_sessions(tenant: &str, sessions: Vec<v1::SessionSummary>, connection: &Connection) -> Result<WithBasis<Self>> {
+        let containments = list::list(tenant, Listing::Active, connection).await?.value.containments;
+        let index = Self { containments, tenant: tenant.to_owned(), sessions, ..Self::default() };
+        let subjects: Vec<_> = index.sessions.iter().map(|it| index.target(TargetKind::Session, &it.session_id)).collect();
+        index.track(&subjects, connection).await
+    }
+
+    /// Adds subjects: fetches their states, and the summaries of those that are sessions.
+    pub async fn track(mut self, subjects: &[v1::Target], connection: &Connection) -> Result<WithBasis<Self>> {
+        for subject in subjects.iter().filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty()) {
+            if self.session(&subject.id).is_some() {
+                continue;
+            }
+            let name = SessionName { tenant_id: self.tenant.clone(), session_id: subject.id.clone() };
+            match connection.client.session_summary(&name).await.map_err(anyhow::Error::from) {
+                Ok(summary) => self.sessions.push(v1::SessionSummary { session_id: subject.id.clone(), ..summary }),
+                Err(error) if is_unknown_session(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.set_states(subjects, ContainmentState::of(subjects, &self.tenant, 0, connection).await?);
+        Ok(connection.reported(self))
+    }
+
+    pub fn session(&self, id: &str) -> Option<&v1::SessionSummary> {
+        self.sessions.iter().find(|it| it.session_id == id)
+    }
+
+    pub fn get(&self, id: u64) -> Option<&Containment> {
+        self.containments.iter().find(|it| it.containment_id == id)
+    }
+
+    pub fn in_force(&self) -> impl Iterator<Item = &Containment> {
+        self.containments.iter().filter(|it| it.is_in_force())
+    }
+
+    /// Returns the state that a node last reported for a subject.
+    pub fn state_of(&self, subject: &v1::Target) -> &ContainmentState {
+        match self.states.get(&key(subject)) {
+            Some(state) if *state != ContainmentState::Unknown => state,
+            _ if self.in_force().next().is_none() => &ContainmentState::NotContained,
+            _ => &ContainmentState::Unknown,
+        }
+    }
+
+    /// Returns the containments that cover one of the subjects, and the released ones that named one.
+    pub fn concerning(&self, subjects: &[v1::Target]) -> Vec<&Containment> {
+        let covering: BTreeSet<_> = subjects.iter().flat_map(|it| self.state_of(it).covering()).map(|it| it.containment_id).collect();
+        let concerns = |case: &&Containment| covering.contains(&case.containment_id) || case.targets.iter().any(|it| subjects.contains(it));
+        self.containments.iter().filter(concerns).collect()
+    }
+
+    /// Returns the targets whose states must be refetched after new entries: the tracked subjects, the sessions of a lineage, and the
+    /// identities that contained sessions used.
+    pub fn stale_subjects(&self, lineage: Option<&LiveLineage>) -> Vec<v1::Target> {
+        if self.in_force().next().is_none() {
+            return Vec::new();
+        }
+        let sessions = lineage.into_iter().flat_map(|it| it.sessions.keys()).map(|id| (TargetKind::Session, id.clone()));
+        let identities = self.in_force().flat_map(|case| &case.in_use).filter_map(|it| it.target.as_ref()).map(key);
+        let all: BTreeSet<_> = self.states.keys().cloned().chain(sessions).chain(identities).collect();
+        all.iter().map(|(kind, id)| self.target(*kind, id)).collect()
+    }
+
+    pub fn set_states(&mut self, subjects: &[v1::Target], states: Vec<ContainmentState>) {
+        self.states.extend(subjects.iter().map(key).zip(states));
+    }
+
+    /// Marks every state as unknown.
+    pub fn invalidate_states(&mut self) {
+        self.states.values_mut().for_each(|state| *state = ContainmentState::Unknown);
+    }
+
+    /// Applies a streamed entry. Any change of a containment invalidates all states.
+    pub fn apply(&mut self, entry: &LogEntry) {
+        for session in self.sessions.iter_mut().filter(|it| it.session_id == session_of(entry) && it.last_index < entry.index.0) {
+            (session.entries, session.last_index) = (session.entries + 1, entry.index.0);
+            session.sealed |= matches!(command_of(entry), Some(v1::command::Action::SealSession(_)));
+        }
+        let Body::Containment(change) = &entry.body else { return };
+        self.invalidate_states();
+        let known = self.containments.iter_mut().find(|it| it.containment_id == change.containment_id);
+        match (known.map(|it| &mut it.0), change.change()) {
+            (Some(case), Change::Released) => case.released_by_index = change.cause_index,
+            (Some(case), _) => {
+                let added: Vec<_> = change.targets.iter().filter(|it| !case.targets.contains(it)).cloned().collect();
+                case.targets.extend(added);
+            }
+            (None, Change::Began) => {
+                let v1::Containment { containment_id, action, targets, cause_index, reason, incident_id, incomplete, in_use, .. } =
+                    change.clone();
+                let (began_unix_ns, released_by_index) = (entry.committed_unix_ns, 0);
+                self.containments.push(Containment::from(v1::ContainmentSummary {
+                    containment_id,
+                    action,
+                    targets,
+                    cause_index,
+                    began_unix_ns,
+                    released_by_index,
+                    reason,
+                    incident_id,
+                    incomplete,
+                    in_use,
+                }));
+            }
+            (None, _) => {}
+        }
+    }
+
+    fn target(&self, kind: TargetKind, id: &str) -> v1::Target {
+        v1::Target { kind: kind.into(), tenant_id: self.tenant.clone(), id: id.to_owned() }
+    }
+}
+
+fn key(target: &v1::Target) -> (TargetKind, String) {
+    (target.kind(), target.id.clone())
+}
+
+/// The entry by which a containment names a subject.
+#[derive(Clone, Copy, Debug)]
+pub struct VerifiedContainment<'a> {
+    pub index: u64,
+    pub change: &'a v1::Containment,
+}
+
+/// Finds the proof that a subject is contained: a complete lineage has a containment that names it, and no release of it. `None` proves
+/// nothing, since a containment may cover the subject without naming it.
+pub fn verified_containment<'a>(subject: &v1::Target, lineage: &'a LiveLineage) -> Option<WithBasis<VerifiedContainment<'a>>> {
+    let (ProofStatus::Complete(size), (dimension, value)) = (&lineage.proof, lineage::target_key(subject)?) else { return None };
+    // Only the entry list of a start key is certain to be read in full.
+    lineage.starts.iter().find(|it| it.dimension == dimension && it.value == value)?;
+    let of_entry = |(index, entry): (&u64, &'a LogEntry)| match &entry.body {
+        Body::Containment(change) => Some(VerifiedContainment { index: *index, change }),
+        _ => None,
+    };
+    let changes: Vec<_> = lineage.entries.iter().filter_map(of_entry).collect();
+    let is_released = |id| changes.iter().any(|it| it.change.containment_id == id && it.change.change() == Change::Released);
+    let holds = |it: &&VerifiedContainment<'_>| {
+        lineage.basis_of(it.index).is_verified() && it.change.targets.contains(subject) && !is_released(it.change.containment_id)
+    };
+    changes.iter().find(holds).map(|found| WithBasis { value: *found, basis: Basis::Verified { size: *size } })
+}

@@ -1,0 +1,98 @@
+//! Containments as the nodes list them.
+
+use anyhow::Result;
+use proofline_client::{Client, Link};
+use proofline_proto::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::{Basis, WithBasis},
+    connection::{Connection, Listing},
+    json::{Proto, deref_to_message, nonzero},
+};
+
+const PAGE_SIZE: u32 = 100;
+
+/// A containment, in force or released.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Containment(pub(super) Proto<v1::ContainmentSummary>);
+
+deref_to_message!(Containment, 0, v1::ContainmentSummary);
+
+/// The containments of a tenant, oldest first.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ContainmentList {
+    pub containments: Vec<Containment>,
+}
+
+/// One change of a containment, as it is committed.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ContainmentChange {
+    #[serde(flatten)]
+    pub response: Proto<v1::WatchContainmentResponse>,
+}
+
+/// Lists a tenant's containments, including those over all tenants. The active ones are those in force.
+pub async fn list(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<ContainmentList>> {
+    let call = |link: Link, after_id| {
+        let request =
+            v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: listing == Listing::All, after_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_containments(request).await }
+    };
+    let summaries = connection.all_pages(call, |page| (page.containments, page.next_after)).await?;
+    Ok(connection.reported(ContainmentList { containments: summaries.into_iter().map(Containment::from).collect() }))
+}
+
+/// Looks up one containment in a tenant's list.
+pub async fn find(id: u64, tenant: &str, client: &Client) -> Result<Option<WithBasis<Containment>>> {
+    let call = |link: Link| {
+        let request =
+            v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: true, after_id: id.saturating_sub(1), page_size: 1 };
+        async move { link.control_api().list_containments(request).await }
+    };
+    let summary = client.call(call).await?.containments.into_iter().find(|it| it.containment_id == id);
+    let basis = Basis::Reported { node: client.link().endpoint().to_owned(), size: None };
+    Ok(summary.map(|summary| WithBasis { value: summary.into(), basis }))
+}
+
+/// Looks up a containment on one node after another, since the first may be behind.
+pub async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) -> Result<Option<WithBasis<Containment>>> {
+    let first = find(id, tenant, &connection.client).await?;
+    if first.is_some() {
+        return Ok(first);
+    }
+    for node in (0..connection.client.links().len()).filter_map(|position| connection.client.pinned(position)) {
+        if let Ok(Some(found)) = find(id, tenant, &node).await {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+impl Containment {
+    /// Returns the target that the command or rule named. The others are identities that were seen with it.
+    pub fn subject(&self) -> Option<&v1::Target> {
+        self.targets.first()
+    }
+
+    /// Returns the entry that released it.
+    pub fn released_by(&self) -> Option<u64> {
+        nonzero(self.released_by_index)
+    }
+
+    pub fn is_in_force(&self) -> bool {
+        self.released_by().is_none()
+    }
+
+    /// Returns "in force", or names the entry that released it.
+    pub fn state_label(&self) -> String {
+        self.released_by().map_or_else(|| "in force".to_owned(), |index| format!("released by entry {index}"))
+    }
+}
+
+impl From<v1::ContainmentSummary> for Containment {
+    fn from(summary: v1::ContainmentSummary) -> Self {
+        Self(Proto(summary))
+    }
+}

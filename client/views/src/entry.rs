@@ -1,0 +1,225 @@
+//! Entries: decoded for display, fetched with a proof, or streamed.
+
+use std::cmp::Reverse;
+
+use anyhow::{Result, anyhow, bail};
+use proofline_client::{Link, ProvenEntry};
+use proofline_proto::{
+    logs,
+    v1::{self, entry_core::Body},
+};
+use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, describe as words};
+use prost::Message as _;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::{Basis, WithBasis},
+    connection::Connection,
+    describe,
+    json::{Decimal, Proto},
+};
+
+/// One entry of the log.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct DecodedEntry {
+    core: Proto<v1::EntryCore>,
+    /// The root of its session's tree after this entry, in hex. Empty outside a session.
+    session_root: String,
+    /// The size of the checkpoint that proves it. Only `proofline log show` adds this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checkpoint_size: Option<Decimal>,
+    /// Only `proofline log show` adds this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leaf_hash: Option<String>,
+    #[serde(skip)]
+    event: Option<v1::Event>,
+}
+
+impl DecodedEntry {
+    /// Decodes the exact bytes of an entry.
+    pub fn new(bytes: &[u8]) -> Result<Self, prost::DecodeError> {
+        let entry = v1::Entry::decode(bytes)?;
+        let core = v1::EntryCore::decode(entry.core)?;
+        let event = match &core.body {
+            Some(Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone())?),
+            _ => None,
+        };
+        Ok(Self { core: Proto(core), session_root: hex::encode(entry.session_root), checkpoint_size: None, leaf_hash: None, event })
+    }
+
+    /// Converts a parsed entry in order to describe it. Its position in a session is left out.
+    pub fn of(entry: &LogEntry) -> Self {
+        let core = v1::EntryCore {
+            index: entry.index.0,
+            committed_unix_ns: entry.committed_unix_ns,
+            session: None,
+            decision: entry.decision.clone(),
+            body: Some(entry.body.clone()),
+        };
+        Self { core: Proto(core), session_root: String::new(), checkpoint_size: None, leaf_hash: None, event: entry.event.clone() }
+    }
+
+    /// Adds the members that say what proves the entry.
+    pub fn with_proof(self, proven: &ProvenEntry) -> Self {
+        Self { checkpoint_size: Some(proven.checkpoint.size.into()), leaf_hash: Some(LogHash::leaf(&proven.exact).to_string()), ..self }
+    }
+
+    pub fn index(&self) -> u64 {
+        self.core.index
+    }
+
+    pub fn body(&self) -> Option<&Body> {
+        self.core.body.as_ref()
+    }
+
+    pub fn attribution(&self) -> Option<&v1::Attribution> {
+        self.event.as_ref()?.attribution.as_ref()
+    }
+
+    pub fn session_id(&self) -> Option<&str> {
+        self.core.session.as_ref().map(|session| session.session_id.as_str())
+    }
+
+    /// Returns when an event happened by its collector's clock, or when any other entry was committed.
+    pub fn happened_unix_ns(&self) -> u64 {
+        self.event.as_ref().map_or(self.core.committed_unix_ns, |event| event.observed_unix_ns)
+    }
+
+    pub fn verdict(&self) -> Option<v1::Verdict> {
+        self.core.decision.as_ref().map(v1::Decision::verdict)
+    }
+
+    pub fn findings(&self) -> &[v1::Finding] {
+        self.core.decision.as_ref().map_or(&[][..], |decision| decision.findings.as_slice())
+    }
+
+    pub fn most_severe_finding(&self) -> Option<&v1::Finding> {
+        self.findings().iter().min_by_key(|finding| Reverse(finding.severity))
+    }
+
+    /// Returns the first report of the same call, which has the findings.
+    pub fn same_call_as(&self) -> Option<u64> {
+        self.core.decision.as_ref().map(|decision| decision.same_call_as).filter(|index| *index != 0)
+    }
+
+    /// Formats the commit time.
+    pub fn time(&self) -> String {
+        describe::time(self.core.committed_unix_ns)
+    }
+
+    /// Names the type of the entry, or of its event.
+    pub fn kind(&self) -> &'static str {
+        match (self.body(), &self.event) {
+            (_, Some(event)) => event.body.as_ref().map_or("empty event", words::event_kind),
+            (Some(body), None) => words::entry_kind(body),
+            (None, None) => "empty",
+        }
+    }
+
+    /// Formats the session and the position in it.
+    pub fn session_position(&self) -> String {
+        self.core.session.as_ref().map_or_else(String::new, |at| format!("{}#{}", at.session_id, at.position))
+    }
+
+    /// Formats the verdict and all findings.
+    pub fn decision(&self) -> String {
+        let verdict = self.verdict().map(describe::verdict).into_iter();
+        let text = verdict.chain(self.findings().iter().map(|finding| finding.rule_id.as_str())).collect::<Vec<_>>().join(" ");
+        match self.same_call_as() {
+            Some(first) => format!("{text} (the call of entry {first})"),
+            None => text,
+        }
+    }
+
+    /// Formats the agent, and for whom it acted.
+    pub fn actor(&self) -> String {
+        let Some(by) = self.attribution() else { return String::new() };
+        let agent = by.agent.as_ref().map_or("?", |agent| agent.agent_id.as_str());
+        let initiator = by.initiator.as_ref().map_or("?", |initiator| initiator.subject.as_str());
+        format!("{agent} for {initiator}")
+    }
+
+    /// Returns the detail that goes with [`Self::kind`].
+    pub fn what(&self) -> String {
+        match (self.body(), self.event_body()) {
+            (_, Some(body)) => words::event_detail(body),
+            (Some(body), None) => describe::body_detail(body),
+            (None, None) => String::new(),
+        }
+    }
+
+    /// Says in one short phrase what was done, to which resource, and how much money it moves.
+    pub fn action(&self) -> String {
+        self.event_body().map_or_else(|| format!("{} {}", self.kind(), self.what()).trim_end().to_owned(), words::event_summary)
+    }
+
+    /// Returns index, commit time, kind, detail, actor and decision.
+    pub fn row(&self) -> [String; 6] {
+        [self.index().to_string(), self.time(), self.kind().to_owned(), self.what(), self.actor(), self.decision()]
+    }
+
+    fn event_body(&self) -> Option<&v1::event::Body> {
+        self.event.as_ref()?.body.as_ref()
+    }
+}
+
+/// Fetches an entry with its proof, under a checkpoint that is consistent with the stored one.
+pub async fn verified(index: u64, connection: &Connection) -> Result<WithBasis<ProvenEntry>> {
+    let proven = connection.client.proven_entry(&connection.policy()?, EntryIndex(index)).await?;
+    connection.compare(&proven.note).await?;
+    Ok(WithBasis { basis: Basis::Verified { size: proven.checkpoint.size.0 }, value: proven })
+}
+
+/// Decodes the command in an entry.
+pub fn command_of(entry: &LogEntry) -> Option<v1::command::Action> {
+    let v1::entry_core::Body::Command(signed) = &entry.body else { return None };
+    <v1::Command as prost::Message>::decode(signed.command.as_slice()).ok()?.action
+}
+
+/// Returns the id of an entry's session, or the empty string.
+pub fn session_of(entry: &LogEntry) -> &str {
+    entry.session.as_ref().map_or("", |it| &it.session_id)
+}
+
+/// Returns when an event happened by its collector's clock, or when any other entry was committed.
+pub fn happened(entry: &LogEntry) -> u64 {
+    entry.event.as_ref().map_or(entry.committed_unix_ns, |event| event.observed_unix_ns)
+}
+
+/// The entries of a tenant within one log, unverified, as a node publishes them. Read-audit entries are never among them.
+#[derive(Debug)]
+pub struct TenantStream {
+    pub node: String,
+    /// Where to resume: after the last batch, or after the end of a log at the start of the next.
+    pub next_index: u64,
+    log: u32,
+    responses: tonic::Streaming<v1::FollowTenantResponse>,
+}
+
+impl TenantStream {
+    pub async fn open(tenant: &str, from_index: u64, connection: &Connection) -> Result<Self> {
+        let call = |link: Link| {
+            let request = v1::FollowTenantRequest { tenant_id: tenant.to_owned(), from_index };
+            async move { link.browse_api().follow_tenant(request).await }
+        };
+        let log = logs::log_of(from_index);
+        let client = connection.client.of_log(log);
+        let responses = client.call(call).await?;
+        Ok(Self { node: client.link().endpoint().to_owned(), next_index: from_index, log, responses })
+    }
+
+    /// Returns the next batch, which may be empty, or `None` at the end of the log.
+    pub async fn next(&mut self, connection: &Connection) -> Result<Option<Vec<LogEntry>>> {
+        if let Some(response) = self.responses.message().await.map_err(|status| anyhow!("{}", status.message()))? {
+            let entries = response.entries.iter().map(|exact| LogEntry::parse(exact)).collect::<Result<_, _>>()?;
+            self.next_index = response.next_index;
+            return Ok(Some(entries));
+        }
+        if connection.client.learn_logs().await?.end(self.log).is_none_or(|end| self.next_index < end.size) {
+            bail!("the node ended the stream");
+        }
+        self.next_index = logs::first(self.log + 1);
+        Ok(None)
+    }
+}

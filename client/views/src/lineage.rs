@@ -1,0 +1,124 @@
+//! Lineage queries: the entries that keys lead to, verified page by page, with a proof that none is left out.
+
+mod live;
+mod query;
+mod result;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result};
+use proofline_client::{Link, TracedPage};
+use proofline_proto::{
+    logs,
+    v1::{self, Dimension, LineageDirection},
+};
+use proofline_verifier::{Checkpoint, DEPTH_MAX, LogEntry, dimension_name};
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
+
+pub use self::{
+    live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
+    query::{Window, WindowBound, key, target_key},
+    result::{Completeness, LineageLine, QueryResult, QuerySummary},
+};
+use crate::{basis::WithBasis, connection::Connection};
+
+const PAGE_ENTRIES: u32 = 500;
+/// The most keys that one `CountKeys` request takes.
+const COUNT_KEYS_MAX: usize = 1_000;
+
+/// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its checkpoint is consistent with the
+/// stored one. The log records the query and its purpose.
+pub async fn trace(
+    query: v1::LineageQuestion,
+    purpose: String,
+    connection: &Connection,
+    mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
+) -> Result<QueryResult> {
+    let request =
+        v1::TraceLineageRequest { question: Some(query), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
+    let mut pages = connection.client.trace(connection.policy()?, request).await?;
+    let (mut seen_logs, mut origin) = (BTreeSet::new(), connection.profile.origin.clone());
+    while let Some(traced) = pages.next().await? {
+        let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
+        // The first part of each log fixes its window: only that one must be under the newest checkpoint.
+        if seen_logs.insert(log) {
+            connection.compare_newest(&traced.page.checkpoint).await?;
+        } else if traced.page.number == 0 {
+            connection.compare(&traced.page.checkpoint).await?;
+        }
+        if traced.page.number == 0 {
+            origin = Checkpoint::parse_note(&traced.page.checkpoint)?.origin.to_string();
+        }
+        each(&traced, &origin)?;
+    }
+    let segments = pages.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
+    Ok(QueryResult { summary: pages.finish().context("the ledger's answer has no page")?, segments })
+}
+
+/// Returns the verified entries that carry one of the keys, in log order. Without keys, every entry of the window.
+pub async fn entries(keys: Vec<v1::Key>, window: &Window, connection: &Connection) -> Result<(Vec<LogEntry>, QueryResult)> {
+    let mut entries = Vec::new();
+    let result = trace(window.entries_of(keys), window.purpose.clone(), connection, |traced, _| {
+        entries.extend(traced.verified.found.iter().map(|one| one.entry.clone()));
+        Ok(())
+    })
+    .await?;
+    entries.sort_by_key(|entry| entry.index);
+    entries.dedup_by_key(|entry| entry.index);
+    Ok((entries, result))
+}
+
+/// Everything that some keys lead to.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct BlastRadius {
+    /// The distinct ids of each kind: `session`, `agent`, `resource` and so on.
+    #[serde(serialize_with = "by_dimension_name")]
+    #[schemars(with = "BTreeMap<String, BTreeSet<String>>")]
+    pub reached: BTreeMap<Dimension, BTreeSet<String>>,
+    pub summary: QueryResult,
+}
+
+fn by_dimension_name<S: Serializer>(reached: &BTreeMap<Dimension, BTreeSet<String>>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(reached.iter().map(|(dimension, values)| (dimension_name(*dimension), values)))
+}
+
+/// Follows keys as deep as a query may go.
+pub async fn blast_radius(
+    starts: Vec<v1::Key>,
+    direction: LineageDirection,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<BlastRadius>> {
+    let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
+    let summary = trace(window.query(starts, direction, DEPTH_MAX), window.purpose.clone(), connection, |traced, _| {
+        for node in &traced.verified.nodes {
+            reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
+        }
+        // A downward query does not visit agents, so take those that acted from the entries.
+        let agents = traced.verified.found.iter().filter_map(|one| one.entry.event.as_ref()?.attribution.as_ref()?.agent.as_ref());
+        reached.entry(Dimension::Agent).or_default().extend(agents.map(|agent| agent.agent_id.clone()).filter(|id| !id.is_empty()));
+        Ok(())
+    })
+    .await?;
+    reached.retain(|_, values| !values.is_empty());
+    Ok(WithBasis { basis: summary.basis(), value: BlastRadius { reached, summary } })
+}
+
+/// Counts the entries of each key in all logs, and separately those since a time. The log does not record this.
+pub async fn count(keys: &[v1::Key], since_unix_ns: u64, connection: &Connection) -> Result<WithBasis<Vec<v1::KeyCount>>> {
+    let (client, mut all) = (&connection.client, vec![v1::KeyCount::default(); keys.len()]);
+    for log in 0..=client.newest_log() {
+        for (keys, sums) in keys.chunks(COUNT_KEYS_MAX).zip(all.chunks_mut(COUNT_KEYS_MAX)) {
+            let call = |link: Link| {
+                let request = v1::CountKeysRequest { keys: keys.to_vec(), since_unix_ns };
+                async move { link.browse_api().count_keys(request).await }
+            };
+            let counts = client.of_log(log).call(call).await?.counts;
+            for (sum, count) in sums.iter_mut().zip(counts).filter(|(_, count)| count.entries > 0) {
+                *sum = v1::KeyCount { entries: sum.entries + count.entries, recent: sum.recent + count.recent, ..count };
+            }
+        }
+    }
+    Ok(connection.reported(all))
+}

@@ -1,0 +1,242 @@
+//! The result of a lineage query in memory: verified page by page, then extended from a stream without a proof.
+//!
+//! Always true: a streamed entry is never added to the range that a complete proof covers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use proofline_client::ErrorKind;
+use proofline_proto::v1::{self, Dimension, event::Body};
+use proofline_verifier::{EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage};
+
+use super::result::{Completeness, QueryResult};
+use crate::{
+    action::{Action, ActionOutcome, event_body, is_action, is_blocked},
+    basis::{Basis, WithBasis},
+    entry::session_of,
+};
+
+/// The most verified entries, and the most streamed entries, that a result holds.
+const ENTRIES_MAX: usize = 50_000;
+
+/// How far the verification of a query has come.
+#[derive(Clone, Debug, Default)]
+pub enum ProofStatus {
+    #[default]
+    Unfinished,
+    /// The result has every matching entry before this index.
+    Complete(u64),
+    /// The entries before this index are verified, but some may be missing, for this reason.
+    Incomplete(u64, String),
+    Failed(ErrorKind, String),
+}
+
+impl From<&QueryResult> for ProofStatus {
+    fn from(result: &QueryResult) -> Self {
+        let size = result.summary.question.to.0;
+        match result.completeness() {
+            Completeness::Complete => Self::Complete(size),
+            Completeness::Incomplete => {
+                Self::Incomplete(size, [result.detail()].into_iter().chain(result.losses()).collect::<Vec<_>>().join("; "))
+            }
+        }
+    }
+}
+
+/// One session, as reconstructed from its entries.
+#[derive(Debug, Default)]
+pub struct SessionNode {
+    pub agent: String,
+    pub initiator: Option<v1::Principal>,
+    parent: Option<String>,
+    /// The sessions that claim to have spawned it, each with the agent that it named.
+    spawners: BTreeSet<(String, String)>,
+    pub credentials: BTreeSet<String>,
+    /// Index and time of its last event.
+    pub last: (u64, u64),
+    pub has_ended: bool,
+}
+
+impl SessionNode {
+    /// The direct ancestors. As in the ledger, a spawn counts only for the agent that it names.
+    pub fn above(&self) -> impl Iterator<Item = &String> {
+        let spawners = self.spawners.iter().filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
+        self.parent.iter().chain(spawners.map(|(session, _)| session))
+    }
+
+    fn add(&mut self, index: u64, event: &v1::Event, keys: &EntryKeys) {
+        let named = |dimension| keys.carried.iter().filter(move |key| key.dimension == dimension).map(|key| key.value.clone());
+        let shown =
+            named(Dimension::Credential).filter(|id| !matches!(&event.body, Some(Body::CredentialRevoked(it)) if it.credential_id == *id));
+        let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).filter(|it| !it.agent_id.is_empty());
+        agent.iter().for_each(|it| self.agent.clone_from(&it.agent_id));
+        self.parent = self.parent.take().or_else(|| named(Dimension::ParentSession).next());
+        self.initiator = self.initiator.take().or_else(|| event.attribution.as_ref()?.initiator.clone());
+        self.credentials.extend(shown);
+        if index > self.last.0 {
+            // A connector may report that it stops watching after the run has ended.
+            self.has_ended = matches!((&event.body, self.has_ended), (Some(Body::RunEnded(_)), _) | (Some(Body::Annotation(_)), true));
+            self.last = (index, event.observed_unix_ns);
+        }
+    }
+}
+
+/// Event counts and the highest classification of a key. Orders by severity.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyUsage {
+    pub classification: v1::Classification,
+    pub allowed: u64,
+    pub refused: u64,
+}
+
+/// The entries of a query, with the sessions, keys and actions that they show.
+#[derive(Default)]
+pub struct LiveLineage {
+    pub proof: ProofStatus,
+    pub entries: BTreeMap<u64, LogEntry>,
+    pub starts: BTreeSet<EntryKey>,
+    pub nodes: Vec<LineageNode>,
+    pub edges: Vec<LineageEdge>,
+    pub sessions: BTreeMap<String, SessionNode>,
+    pub reached: BTreeMap<Dimension, BTreeMap<String, KeyUsage>>,
+    /// The outcome of each intent, by session and event id.
+    outcomes: BTreeMap<(String, Vec<u8>), u64>,
+    streamed: BTreeSet<u64>,
+    /// Sessions whose later entries belong to the result, as do those of their new descendants.
+    followed: BTreeSet<String>,
+    query: v1::LineageQuestion,
+    /// The node of the newest streamed entry.
+    node: String,
+}
+
+impl LiveLineage {
+    pub fn new(query: &v1::LineageQuestion) -> Self {
+        Self { starts: query.starts.iter().filter_map(EntryKey::parse).collect(), query: query.clone(), ..Self::default() }
+    }
+
+    pub fn add_page(&mut self, page: &VerifiedPage) -> Result<()> {
+        ensure!(
+            self.entries.len() < ENTRIES_MAX,
+            "the result has more than {ENTRIES_MAX} entries. Choose a shorter time, or use the command line"
+        );
+        page.found.iter().for_each(|found| self.insert(&found.entry, &EntryKeys::of(&found.entry)));
+        let read = page.nodes.iter().filter(|it| it.key.dimension == Dimension::Session && it.distance < self.query.depth);
+        self.followed.extend(read.map(|it| it.key.value.clone()));
+        self.nodes.extend_from_slice(&page.nodes);
+        self.edges.extend_from_slice(&page.edges);
+        Ok(())
+    }
+
+    /// Adds those of a node's unverified entries that belong to the result.
+    pub fn add_streamed(&mut self, node: &str, entries: &[LogEntry]) {
+        let goes_down = self.query.depth > 1 && matches!(self.query.direction(), v1::LineageDirection::Down | v1::LineageDirection::Both);
+        let from = if let ProofStatus::Complete(to) = self.proof { to } else { 0 };
+        let window = self.query.from_unix_ns..=self.query.to_unix_ns.wrapping_sub(1);
+        for entry in entries.iter().filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns)) {
+            let keys = EntryKeys::of(entry);
+            let leads_here =
+                |key: &EntryKey| key.dimension == Dimension::Session || (goes_down && key.dimension == Dimension::ParentSession);
+            let belongs =
+                keys.carried.iter().any(|key| self.starts.contains(key) || (leads_here(key) && self.followed.contains(&key.value)));
+            if !belongs || self.entries.contains_key(&entry.index.0) {
+                continue;
+            }
+            if goes_down {
+                let sessions = keys.own_session.iter().chain(&keys.down).filter(|key| key.dimension == Dimension::Session);
+                self.followed.extend(sessions.map(|key| key.value.clone()));
+            }
+            if self.streamed.len() >= ENTRIES_MAX {
+                self.proof = ProofStatus::Failed(ErrorKind::Failed, "Too many entries arrived since the query. Refresh it.".to_owned());
+                return;
+            }
+            node.clone_into(&mut self.node);
+            self.streamed.insert(entry.index.0);
+            self.insert(entry, &keys);
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        matches!(self.proof, ProofStatus::Complete(_))
+    }
+
+    /// Returns the basis of one of the result's entries.
+    pub fn basis_of(&self, index: u64) -> Basis {
+        if self.streamed.contains(&index) {
+            Basis::Reported { node: self.node.clone(), size: Some(index + 1) }
+        } else {
+            Basis::Verified { size: index + 1 }
+        }
+    }
+
+    /// Returns the basis of the newest streamed entry, if there is one.
+    pub fn streamed_basis(&self) -> Option<Basis> {
+        self.streamed.last().map(|index| self.basis_of(*index))
+    }
+
+    /// Pairs one of the result's entries with its outcome.
+    pub fn action<'a>(&'a self, entry: &'a LogEntry) -> WithBasis<Action<'a>> {
+        let outcome = || {
+            let event = entry.event.as_ref().filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+            let index = *self.outcomes.get(&(session_of(entry).to_owned(), event.event_id.clone()))?;
+            let Body::ActionOutcome(report) = event_body(self.entries.get(&index)?)? else { return None };
+            Some(WithBasis { value: ActionOutcome { index, report }, basis: self.basis_of(index) })
+        };
+        WithBasis { value: Action { entry, outcome: outcome() }, basis: self.basis_of(entry.index.0) }
+    }
+
+    /// Returns the actions in log order.
+    pub fn actions(&self) -> impl DoubleEndedIterator<Item = WithBasis<Action<'_>>> {
+        self.entries.values().filter(|entry| is_action(entry)).map(|entry| self.action(entry))
+    }
+
+    /// Returns the chosen sessions and their descendants, each with its depth, parents before their children.
+    pub fn tree(&self, is_top: impl Fn(&str, &SessionNode) -> bool) -> Vec<(usize, &str, &SessionNode)> {
+        let mut children = BTreeMap::<&str, Vec<_>>::new();
+        for (id, session) in &self.sessions {
+            session.above().for_each(|above| children.entry(above).or_default().push((id.as_str(), session)));
+        }
+        let tops = self.sessions.iter().rev().filter(|(id, session)| is_top(id, session));
+        let mut stack: Vec<_> = tops.map(|(id, session)| (0, id.as_str(), session)).collect();
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        while let Some((depth, id, session)) = stack.pop() {
+            if seen.insert(id) {
+                found.push((depth, id, session));
+                stack.extend(children.get(id).into_iter().flatten().rev().map(|(id, session)| (depth + 1, *id, *session)));
+            }
+        }
+        found
+    }
+
+    fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
+        let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
+        let Some(event) = entry.event.as_ref().filter(|_| is_new) else { return };
+        let resources: Vec<&v1::Resource> = match &event.body {
+            Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
+            Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+            Some(Body::DataAccess(it)) => it.resource.iter().collect(),
+            _ => Vec::new(),
+        };
+        for key in &keys.carried {
+            let usage = self.reached.entry(key.dimension).or_default().entry(key.value.clone()).or_default();
+            *(if is_blocked(entry) { &mut usage.refused } else { &mut usage.allowed }) += 1;
+            usage.classification =
+                resources.iter().filter(|it| it.uri == key.value).map(|it| it.classification()).fold(usage.classification, Ord::max);
+        }
+        let Some(session) = event.session.as_ref().filter(|it| !it.session_id.is_empty()) else { return };
+        match &event.body {
+            Some(Body::ActionOutcome(it)) => {
+                // A later report must not hide that an action succeeded.
+                let known = self.outcomes.entry((session.session_id.clone(), it.intent_event_id.clone())).or_insert(entry.index.0);
+                if it.status() == v1::OutcomeStatus::Succeeded {
+                    *known = entry.index.0;
+                }
+            }
+            Some(Body::SubAgentSpawned(it)) if !it.child_session_id.is_empty() => {
+                let child = self.sessions.entry(it.child_session_id.clone()).or_default();
+                child.spawners.insert((session.session_id.clone(), it.child_agent_id.clone()));
+            }
+            _ => {}
+        }
+        self.sessions.entry(session.session_id.clone()).or_default().add(entry.index.0, event, keys);
+    }
+}

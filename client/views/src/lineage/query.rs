@@ -1,0 +1,75 @@
+//! Builds lineage queries.
+
+use std::str::FromStr;
+
+use proofline_proto::v1::{self, Dimension, LineageDirection, TargetKind};
+
+/// The part of the log that a query covers, and the purpose that the log records with it.
+#[derive(Clone, Debug, Default)]
+pub struct Window {
+    pub from: Option<WindowBound>,
+    /// Exclusive. The default is the present end of the log.
+    pub to: Option<WindowBound>,
+    pub purpose: String,
+}
+
+/// One end of a window: an entry index, or a commit time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowBound {
+    Index(u64),
+    UnixNs(u64),
+}
+
+impl FromStr for WindowBound {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let bound = text.parse().map(Self::Index).ok().or_else(|| crate::clock::parse_time(text).map(Self::UnixNs));
+        bound.ok_or("expected an entry index or an RFC 3339 time, such as 2026-07-01T00:00:00Z")
+    }
+}
+
+impl Window {
+    /// The query that follows keys for at most `depth` steps.
+    pub fn query(&self, starts: Vec<v1::Key>, direction: LineageDirection, depth: u32) -> v1::LineageQuestion {
+        let split = |bound: Option<WindowBound>| match bound {
+            None => (0, 0),
+            Some(WindowBound::Index(index)) => (index, 0),
+            Some(WindowBound::UnixNs(unix_ns)) => (0, unix_ns),
+        };
+        let ((from_index, from_unix_ns), (to_index, to_unix_ns)) = (split(self.from), split(self.to));
+        v1::LineageQuestion {
+            starts,
+            direction: direction.into(),
+            depth,
+            kinds: Vec::new(),
+            from_index,
+            to_index,
+            from_unix_ns,
+            to_unix_ns,
+        }
+    }
+
+    /// The query for the entries of the keys themselves. Without keys, for every entry.
+    pub fn entries_of(&self, keys: Vec<v1::Key>) -> v1::LineageQuestion {
+        self.query(keys, LineageDirection::Unspecified, 0)
+    }
+}
+
+/// Returns a key of a tenant. Collectors belong to no tenant's key space.
+pub fn key(tenant: &str, dimension: Dimension, value: &str) -> v1::Key {
+    let tenant = if dimension == Dimension::Collector { "" } else { tenant };
+    v1::Key { dimension: dimension.into(), tenant_id: tenant.to_owned(), value: value.to_owned() }
+}
+
+/// Returns the lineage key of a target. A tenant has none.
+pub fn target_key(target: &v1::Target) -> Option<(Dimension, &str)> {
+    match target.kind() {
+        TargetKind::Session => Some((Dimension::Session, &target.id)),
+        TargetKind::Agent => Some((Dimension::Agent, &target.id)),
+        TargetKind::AgentInstance => Some((Dimension::Agent, target.id.split('/').next()?)),
+        TargetKind::Credential => Some((Dimension::Credential, &target.id)),
+        TargetKind::Server => Some((Dimension::Server, &target.id)),
+        TargetKind::Tenant | TargetKind::Unspecified => None,
+    }
+}

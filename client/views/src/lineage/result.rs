@@ -1,0 +1,202 @@
+//! How far the result of a query reaches, and the JSON forms of its pages.
+
+use std::borrow::Cow;
+
+use proofline_verifier::{AnswerExtent, AnswerSummary, EntryKey, LogSegment, VerifiedPage, dimension_name};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Serialize, Serializer};
+
+use crate::{basis::Basis, json::Decimal};
+
+/// How far a verified result reaches, as a whole and in each log. Its JSON form is a [`QuerySummary`].
+#[derive(Clone, Debug)]
+pub struct QueryResult {
+    pub summary: AnswerSummary,
+    /// Empty while the ledger has one log.
+    pub segments: Vec<LogSegment>,
+}
+
+/// Whether a result is proven to have every matching entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Completeness {
+    Complete,
+    Incomplete,
+}
+
+impl Completeness {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Complete => "complete",
+            Self::Incomplete => "incomplete",
+        }
+    }
+}
+
+impl QueryResult {
+    pub fn basis(&self) -> Basis {
+        Basis::Verified { size: self.summary.question.to.0 }
+    }
+
+    pub fn completeness(&self) -> Completeness {
+        QuerySummary::from(&self.summary).completeness
+    }
+
+    /// Says why the result is complete, or what is missing.
+    pub fn detail(&self) -> String {
+        let mut losses = self.segments.iter().filter_map(|it| it.passed_end()?.lost().next());
+        if losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from }) {
+            "entries of the window are lost; what survived is here".to_owned()
+        } else {
+            QuerySummary::from(&self.summary).detail
+        }
+    }
+
+    /// Describes the lost entries within the window, for each log.
+    pub fn losses(&self) -> impl Iterator<Item = String> {
+        self.segments.iter().filter_map(|it| it.passed_end()?.lost_in_words())
+    }
+}
+
+impl Serialize for QueryResult {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stretches = self.segments.iter().map(SegmentSummary::from).collect();
+        QuerySummary { detail: self.detail(), stretches, ..(&self.summary).into() }.serialize(serializer)
+    }
+}
+
+impl JsonSchema for QueryResult {
+    fn schema_name() -> Cow<'static, str> {
+        QuerySummary::schema_name()
+    }
+
+    fn schema_id() -> Cow<'static, str> {
+        QuerySummary::schema_id()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        QuerySummary::json_schema(generator)
+    }
+}
+
+/// How far a verified result reaches.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct QuerySummary {
+    entries: Decimal,
+    pages: Decimal,
+    from_index: Decimal,
+    /// Exclusive.
+    to_index: Decimal,
+    /// The state commitment that proves completeness.
+    commitment: Option<StateCommitment>,
+    pub completeness: Completeness,
+    /// The completeness in words.
+    detail: String,
+    /// The part of the window in each log, if it spans several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stretches: Vec<SegmentSummary>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+struct StateCommitment {
+    index: Decimal,
+    size: Decimal,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct SegmentSummary {
+    log: u32,
+    origin: String,
+    from_index: Decimal,
+    to_index: Decimal,
+    entries: Decimal,
+    /// Whether the log was served from tiles, without the collectors' signatures.
+    unsigned: bool,
+    lost_entries: Decimal,
+}
+
+impl From<&AnswerSummary> for QuerySummary {
+    fn from(summary: &AnswerSummary) -> Self {
+        let (completeness, detail) = match &summary.extent {
+            AnswerExtent::Complete => (Completeness::Complete, "the answer has every matching entry of the window".to_owned()),
+            AnswerExtent::CutShort { list: Some(key), from } => {
+                (Completeness::Incomplete, format!("cut short at position {from} of the list of {key}"))
+            }
+            AnswerExtent::CutShort { list: None, from } => (Completeness::Incomplete, format!("cut short at entry {from}")),
+        };
+        Self {
+            entries: summary.entries.into(),
+            pages: summary.pages.into(),
+            from_index: summary.question.from.into(),
+            to_index: summary.question.to.into(),
+            commitment: summary.commitment.map(|(index, size)| StateCommitment { index: index.into(), size: size.into() }),
+            completeness,
+            detail,
+            stretches: Vec::new(),
+        }
+    }
+}
+
+impl From<&LogSegment> for SegmentSummary {
+    fn from(segment: &LogSegment) -> Self {
+        Self {
+            log: segment.log(),
+            origin: segment.origin.to_string(),
+            from_index: segment.from.into(),
+            to_index: segment.to.into(),
+            entries: segment.entries.into(),
+            unsigned: segment.is_unsigned,
+            lost_entries: segment.passed_end().map_or(0, |end| end.lost().end - end.lost().start).into(),
+        }
+    }
+}
+
+/// A line of a lineage's output: the graph of each page after its entries, and the summary at the end.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum LineageLine {
+    Page {
+        page: Decimal,
+        nodes: Vec<GraphNode>,
+        edges: Vec<GraphEdge>,
+    },
+    End {
+        summary: Box<QueryResult>,
+        /// The entries that passed the filters.
+        shown: Decimal,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct GraphNode {
+    key: GraphKey,
+    /// The steps from a start key.
+    distance: u32,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct GraphEdge {
+    from: GraphKey,
+    to: GraphKey,
+    /// The entry that links them.
+    by: Decimal,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct GraphKey {
+    kind: &'static str,
+    tenant_id: String,
+    value: String,
+}
+
+impl From<&VerifiedPage> for LineageLine {
+    fn from(page: &VerifiedPage) -> Self {
+        let key =
+            |key: &EntryKey| GraphKey { kind: dimension_name(key.dimension), tenant_id: key.tenant_id.clone(), value: key.value.clone() };
+        Self::Page {
+            page: page.number.into(),
+            nodes: page.nodes.iter().map(|it| GraphNode { key: key(&it.key), distance: it.distance }).collect(),
+            edges: page.edges.iter().map(|it| GraphEdge { from: key(&it.from), to: key(&it.to), by: it.by.into() }).collect(),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Outlets and their deliveries.
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::v1::{self, outlet::Kind};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{basis::WithBasis, connection::Connection, describe, json::Proto};
+
+const PAGE_SIZE: u32 = 1_000;
+
+/// Outlets, with their queues and the nodes that cannot send.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct OutletList {
+    pub outlets: Vec<Proto<v1::OutletStatus>>,
+}
+
+/// Lists the outlets of a tenant, or with `*` of all tenants.
+pub async fn list(tenant: &str, connection: &Connection) -> Result<WithBasis<OutletList>> {
+    let call = |link: Link, after_outlet_id| {
+        let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_outlets(request).await }
+    };
+    let outlets = Proto::all(connection.all_pages(call, |page| (page.outlets, page.next_after)).await?);
+    Ok(connection.reported(OutletList { outlets }))
+}
+
+/// Returns an outlet's id, tenant, kind, endpoint, state, queue length and last delivery.
+pub fn row(status: &v1::OutletStatus) -> [String; 7] {
+    let outlet = status.outlet.clone().unwrap_or_default();
+    let (kind, endpoint) = match &outlet.kind {
+        Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
+        Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
+        None => ("-", String::new()),
+    };
+    [
+        outlet.outlet_id,
+        outlet.tenant_id,
+        kind.to_owned(),
+        endpoint,
+        status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
+        status.pending.to_string(),
+        status
+            .last
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
+    ]
+}
+
+/// The recorded and the queued deliveries of an outlet, or of a containment.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct DeliveryList {
+    pub deliveries: Vec<Proto<v1::RecordedDelivery>>,
+    pub pending: Vec<Proto<v1::PendingDelivery>>,
+}
+
+/// Lists the deliveries of an outlet, or of a containment.
+pub async fn deliveries(
+    tenant: &str,
+    outlet: Option<&str>,
+    containment: Option<u64>,
+    connection: &Connection,
+) -> Result<WithBasis<DeliveryList>> {
+    let (mut list, mut after_index) = (DeliveryList::default(), 0);
+    loop {
+        let call = |link: Link| {
+            let request = v1::ListDeliveriesRequest {
+                tenant_id: tenant.to_owned(),
+                containment_id: containment.unwrap_or(0),
+                outlet_id: outlet.unwrap_or_default().to_owned(),
+                after_index,
+                page_size: PAGE_SIZE,
+            };
+            async move { link.control_api().list_deliveries(request).await }
+        };
+        let page = connection.client.call(call).await?;
+        list.deliveries.extend(Proto::all(page.deliveries));
+        list.pending.extend(Proto::all(page.pending));
+        if page.next_after == 0 {
+            return Ok(connection.reported(list));
+        }
+        after_index = page.next_after;
+    }
+}

@@ -1,0 +1,110 @@
+//! What registrars have registered, apart from agents and collectors: operators, roles, purposes, MCP servers and tools.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use proofline_client::Link;
+use proofline_proto::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{basis::WithBasis, collector, connection::Connection, json::Proto};
+
+const PAGE_SIZE: u32 = 500;
+
+/// The signing keys of operators, revoked ones included.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct OperatorList {
+    pub operators: Vec<Proto<v1::OperatorSummary>>,
+}
+
+pub async fn operators(connection: &Connection) -> Result<WithBasis<OperatorList>> {
+    let call = |link: Link, after_operator_id| async move {
+        link.control_api().list_operators(v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE }).await
+    };
+    let operators = Proto::all(connection.all_pages(call, |page| (page.operators, page.next_after)).await?);
+    Ok(connection.reported(OperatorList { operators }))
+}
+
+/// The roles of client certificates.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RoleList {
+    pub grants: Vec<Proto<v1::RoleGrant>>,
+}
+
+pub async fn roles(connection: &Connection) -> Result<WithBasis<RoleList>> {
+    let call =
+        |link: Link, after| async move { link.control_api().list_grants(v1::ListGrantsRequest { after, page_size: PAGE_SIZE }).await };
+    let grants = Proto::all(connection.all_pages(call, |page| (page.grants, page.next_after)).await?);
+    Ok(connection.reported(RoleList { grants }))
+}
+
+/// What the profile's certificate may read.
+#[derive(Clone, Debug, Default)]
+pub struct ProfileRoles {
+    pub tenants: BTreeSet<String>,
+    pub apply_version: u32,
+}
+
+/// Fetches the caller's roles, and expands a role for all tenants.
+pub async fn own_roles(connection: &Connection) -> Result<WithBasis<ProfileRoles>> {
+    let own = connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await?;
+    let mut tenants: BTreeSet<_> = own.grants.into_iter().filter(|it| it.role() != v1::Role::Collector).map(|it| it.tenant_id).collect();
+    if tenants.remove("*") {
+        tenants.extend(collector::list(None, connection).await?.tenants());
+    }
+    Ok(connection.reported(ProfileRoles { tenants, apply_version: own.apply_version }))
+}
+
+/// The declared purposes of a tenant.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PurposeList {
+    pub purposes: Vec<Proto<v1::DeclarePurpose>>,
+}
+
+impl PurposeList {
+    pub fn declarations(&self) -> Vec<v1::DeclarePurpose> {
+        self.purposes.iter().map(|it| it.0.clone()).collect()
+    }
+}
+
+pub async fn purposes(tenant: &str, connection: &Connection) -> Result<WithBasis<PurposeList>> {
+    let call = |link: Link, after_purpose_id| {
+        let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_purposes(request).await }
+    };
+    let purposes = Proto::all(connection.all_pages(call, |page| (page.purposes, page.next_after)).await?);
+    Ok(connection.reported(PurposeList { purposes }))
+}
+
+/// The MCP servers of a tenant: those that are registered, and those that only events name.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ServerList {
+    pub servers: Vec<Proto<v1::ServerSummary>>,
+}
+
+pub async fn servers(tenant: &str, connection: &Connection) -> Result<WithBasis<ServerList>> {
+    let call = |link: Link, after_server_id| {
+        let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
+        async move { link.control_api().list_servers(request).await }
+    };
+    let servers = Proto::all(connection.all_pages(call, |page| (page.servers, page.next_after)).await?);
+    Ok(connection.reported(ServerList { servers }))
+}
+
+/// The tools of a tenant with their definitions, by server and name.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ToolList {
+    pub tools: Vec<Proto<v1::ToolSummary>>,
+}
+
+pub async fn tools(tenant: &str, connection: &Connection) -> Result<WithBasis<ToolList>> {
+    let call = |link: Link, after| {
+        let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
+        async move { link.control_api().list_tools(request).await }
+    };
+    let mut tools = Proto::all(connection.all_pages(call, |page| (page.tools, page.next_after)).await?);
+    // The node lists them in hash order.
+    tools.sort_by(|one, other| (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name)));
+    Ok(connection.reported(ToolList { tools }))
+}

@@ -1,0 +1,168 @@
+//! The results of signed commands, of joining, and of changes to the cluster.
+
+use proofline_joining::CaStep;
+use proofline_proto::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    checkpoint::EndedLogs,
+    containment::Containment,
+    json::{Decimal, Proto},
+    rules::simulation::SimulationResult,
+};
+
+/// A signed command that a node has acknowledged.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CommandResult {
+    pub index: Decimal,
+    /// Whether the entry was verified against the trust policy.
+    pub proven: bool,
+    /// The same as `proven`.
+    pub covered: bool,
+    /// The size of the checkpoint that proves it.
+    pub checkpoint_size: Option<Decimal>,
+    #[serde(flatten)]
+    pub details: CommandDetails,
+}
+
+/// A signed command in a file, on its way to the next signer.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SignedCommandDocument {
+    pub origin: String,
+    /// The command in words.
+    pub summary: String,
+    pub command: Proto<v1::Command>,
+    /// RFC 3339.
+    pub expires: String,
+    pub signed_by: Vec<String>,
+    /// The signed bytes in hex, from which every member above is derived.
+    pub signed_command: String,
+    #[serde(flatten)]
+    pub details: CommandDetails,
+}
+
+// Flattened into both documents of a signed command. A command file never has these members.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct CommandDetails {
+    /// The containment that a release ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub containment: Option<Containment>,
+    /// The simulation that an activation of rules ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub simulation: Option<SimulationResult>,
+    /// The origin of the log that follows an ended one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+}
+
+/// A containment that a command has just begun.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct NewContainment {
+    pub containment: Containment,
+    /// Whether the command's entry was verified against the trust policy.
+    pub proven: bool,
+    pub checkpoint_size: Option<Decimal>,
+}
+
+/// The public half of a key file.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct KeyReport {
+    pub file: String,
+    pub public_key: String,
+}
+
+/// A new signing key for outlets.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct OutletKeyReport {
+    pub file: String,
+    pub key_id: String,
+    /// Empty for an RSA key and for a shared secret.
+    pub public_key: String,
+}
+
+/// The steps that a command of the certificate authority completed.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CaReport {
+    pub steps: Vec<CaStep>,
+}
+
+/// A genesis file.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct GenesisReport {
+    pub file: String,
+    pub sha256: String,
+    pub genesis: Proto<v1::Genesis>,
+}
+
+/// A new request for access.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct JoinRequestReport {
+    /// The request file.
+    pub request: String,
+    pub summary: String,
+    pub fingerprint: String,
+    /// The directory of the keys.
+    pub directory: String,
+}
+
+/// The file that was written from a registrar's answer: a client's profile, or a node's configuration.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum JoinReport {
+    Client { origin: String, profile: String },
+    Node { origin: String, configuration: String },
+}
+
+/// The result for each request for access.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AdmissionReport {
+    pub requests: Vec<Admission>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Admission {
+    Admitted { name: String, answer: String, fingerprint: String },
+    Pending { name: String, request: String, waits_for: &'static str },
+}
+
+/// The voters after a change of membership.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct MembershipReport {
+    pub voters: Vec<Decimal>,
+}
+
+/// Whether the nodes and witnesses are ready for the next log.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SuccessorReport {
+    pub origin: String,
+    pub log_key: String,
+    pub verifier_key: String,
+    pub ready: bool,
+    pub voters: Vec<Readiness>,
+    pub witnesses: Vec<Readiness>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Readiness {
+    pub name: String,
+    /// Empty if it is ready.
+    pub problem: String,
+}
+
+/// A trust policy that was derived from the log.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PolicyReport {
+    pub file: String,
+    pub size: Decimal,
+    pub root: String,
+    pub nodes: Vec<String>,
+    /// Cosigners of the current trust policy that the new one lacks.
+    pub left_out: Vec<String>,
+    /// The size up to which the current trust policy covers the log.
+    pub vouched: Decimal,
+    pub former_sets: Decimal,
+    #[serde(flatten)]
+    pub ended: EndedLogs,
+}

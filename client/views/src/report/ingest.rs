@@ -1,0 +1,142 @@
+//! The results of sending events and payloads.
+
+use std::collections::BTreeMap;
+
+use proofline_proto::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::json::{Decimal, Proto};
+
+/// The receipts of appended events.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AppendResult {
+    pub receipts: Vec<IndexedReceipt>,
+    /// For events that an earlier run had left in the journal.
+    pub earlier: Vec<IndexedReceipt>,
+    pub summary: AppendCounts,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct IndexedReceipt {
+    pub index: Decimal,
+    pub receipt: Proto<v1::EventReceipt>,
+}
+
+/// Counts over receipts.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AppendCounts {
+    /// Without the rejected events.
+    pub appended: Decimal,
+    /// Events that were in the log before.
+    pub known: Decimal,
+    pub rejected: Decimal,
+    pub batches: Decimal,
+    /// Batches that an earlier run had left in the journal.
+    pub earlier_batches: Decimal,
+    pub first_index: Option<Decimal>,
+    pub last_index: Option<Decimal>,
+    pub verdicts: BTreeMap<String, Decimal>,
+    /// By rule.
+    pub findings: BTreeMap<String, Decimal>,
+    /// By reason.
+    pub rejections: BTreeMap<String, Decimal>,
+    /// By the first wrong field.
+    pub malformed: BTreeMap<String, Decimal>,
+}
+
+/// What an import read and appended.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ImportResult {
+    #[serde(flatten)]
+    pub input: Option<InputCounts>,
+    pub committed_payloads: Decimal,
+    pub summary: AppendCounts,
+    pub problems: Vec<ImportProblem>,
+    pub milliseconds: Decimal,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum InputCounts {
+    Otlp {
+        traces: Decimal,
+        spans: Decimal,
+        /// Spans of an unknown kind.
+        unmapped_spans: Decimal,
+        /// The unmapped spans within agent runs, by kind.
+        left_out_of_agents: BTreeMap<String, Decimal>,
+        /// Spans that repeat a call.
+        folded_spans: Decimal,
+        /// Spans whose parent is missing.
+        orphaned_spans: Decimal,
+        events_without_agent: Decimal,
+    },
+    Ocsf {
+        activities: Decimal,
+        records_of_other_classes: Decimal,
+        events_without_agent: Decimal,
+    },
+}
+
+/// A part of the input that gave no event.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ImportProblem {
+    pub file: String,
+    /// 0 for the whole file.
+    pub line: Decimal,
+    /// Empty unless a single span is wrong.
+    pub span: String,
+    pub reason: String,
+}
+
+/// The verdict on a proposed action.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ProposalReport {
+    /// Whether the action may run.
+    pub go: bool,
+    /// `allow`, `deny`, `require_approval`, `step_up` or `rejected`.
+    pub verdict: &'static str,
+    pub index: Decimal,
+    pub event_id: String,
+    pub receipt: Proto<v1::EventReceipt>,
+    /// What `proofline event outcome` takes, if the action is allowed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub permit: Option<String>,
+}
+
+/// An outcome that is in the log.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct OutcomeReport {
+    pub permit: String,
+}
+
+/// The commitment to a payload, for the `payloads` of an event.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PayloadCommitment {
+    pub commitment: Proto<v1::Commitment>,
+}
+
+/// Uploaded payloads.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PayloadUploads {
+    pub payloads: Vec<PayloadUpload>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PayloadUpload {
+    pub index: Decimal,
+    pub digest: String,
+    /// The voters that have it on disk.
+    pub voters_holding: u32,
+    pub voters: u32,
+}
+
+/// A payload that was written to a file, or why there is none.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum PayloadDownload {
+    Written { index: Decimal, bytes: Decimal },
+    Erased { index: Decimal, erased_by: Decimal },
+    NotHeld { index: Decimal, not_held: &'static str },
+}

@@ -1,0 +1,57 @@
+//! The results of checking and testing rules offline.
+
+use proofline_ledger::{ENGINE, RuleProblem, RuleSet};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::rules::RuleSummary;
+
+/// A valid rule set, or the problems of an invalid one.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum RuleCheck {
+    Valid { digest: String, engine: &'static str, rules: Vec<RuleSummary>, problems: [ProblemReport; 0], denies_everything: bool },
+    Invalid { problems: Vec<ProblemReport> },
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ProblemReport {
+    line: usize,
+    column: usize,
+    rule: String,
+    fault: String,
+}
+
+impl RuleCheck {
+    pub fn valid(set: &RuleSet) -> Self {
+        let rules = set.rules().map(RuleSummary::from).collect();
+        Self::Valid { digest: hex::encode(set.digest().0), engine: ENGINE, rules, problems: [], denies_everything: set.denies_everything() }
+    }
+
+    pub fn invalid(problems: &[RuleProblem]) -> Self {
+        let report =
+            |it: &RuleProblem| ProblemReport { line: it.line, column: it.column, rule: it.rule.clone(), fault: it.fault.to_string() };
+        Self::Invalid { problems: problems.iter().map(report).collect() }
+    }
+}
+
+/// The Cedar schema for rules.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RuleSchema {
+    pub schema_text: &'static str,
+}
+
+/// The results of running scenarios against a rule set.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RuleTest {
+    pub scenarios: Vec<ScenarioResult>,
+    pub failed: usize,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ScenarioResult {
+    #[serde(rename = "scenario")]
+    pub name: String,
+    /// Empty if it passed.
+    pub mistakes: Vec<String>,
+}

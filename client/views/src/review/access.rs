@@ -1,0 +1,148 @@
+//! The authority that a session held, and what an agent used of what it was granted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use proofline_client::{PurposeDeclared, Usage, authority_of, review_access};
+use proofline_proto::v1::Dimension;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::WithBasis,
+    connection::Connection,
+    json::Decimal,
+    lineage::{self, QueryResult, Window},
+    registry,
+};
+
+/// The credentials of a session, and what it reached with them.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AuthorityReport {
+    pub credentials: Vec<CredentialReport>,
+    pub scopes: BTreeSet<String>,
+    pub audiences: BTreeSet<String>,
+    pub tools: BTreeSet<String>,
+    pub systems: BTreeSet<String>,
+    pub resources: BTreeSet<String>,
+    pub spawned: BTreeSet<String>,
+    pub summary: QueryResult,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CredentialReport {
+    pub credential_id: String,
+    kind: &'static str,
+    pub audience: String,
+    pub scopes: BTreeSet<String>,
+    /// 0 if no event names an expiry.
+    pub not_after_unix_ns: Decimal,
+    /// An entry index, as are the two that follow.
+    pub issued: Option<Decimal>,
+    pub first_used: Option<Decimal>,
+    pub last_used: Option<Decimal>,
+}
+
+pub async fn authority(session: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<AuthorityReport>> {
+    let (entries, summary) = lineage::entries(vec![lineage::key(tenant, Dimension::Session, session)], window, connection).await?;
+    let authority = authority_of(&entries);
+    let credentials = authority.credentials.into_iter().map(|(credential_id, held)| CredentialReport {
+        credential_id,
+        kind: held.kind.as_str_name(),
+        audience: held.audience,
+        scopes: held.scopes,
+        not_after_unix_ns: held.not_after_unix_ns.into(),
+        issued: held.issued.map(Into::into),
+        first_used: held.used.map(|(first, _)| first.into()),
+        last_used: held.used.map(|(_, last)| last.into()),
+    });
+    let basis = summary.basis();
+    let value = AuthorityReport {
+        credentials: credentials.collect(),
+        scopes: authority.scopes,
+        audiences: authority.audiences,
+        tools: authority.tools,
+        systems: authority.systems,
+        resources: authority.resources,
+        spawned: authority.spawned,
+        summary,
+    };
+    Ok(WithBasis { value, basis })
+}
+
+/// What the purposes of an agent's actions grant, compared with what it used.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AccessReport {
+    pub purposes: Vec<PurposeUse>,
+    /// Whether a purpose grants every tool.
+    pub any_tool: bool,
+    /// Whether a purpose grants every resource.
+    pub any_resource: bool,
+    pub tools_used: Vec<UsageReport>,
+    pub resources_used: Vec<UsageReport>,
+    pub granted_not_used: UnusedGrants,
+    pub used_not_granted: UngrantedUses,
+    pub summary: QueryResult,
+    /// The inputs that one node reported without a proof.
+    pub not_proven: Vec<&'static str>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PurposeUse {
+    pub id: String,
+    pub declared: bool,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UsageReport {
+    pub name: String,
+    pub times: Decimal,
+    pub risk: &'static str,
+    pub last_index: Decimal,
+    pub last_unix_ns: Decimal,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UnusedGrants {
+    pub tools: BTreeSet<String>,
+    pub resources: BTreeSet<String>,
+    pub credentials: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UngrantedUses {
+    pub tools: Vec<String>,
+    pub resources: Vec<String>,
+}
+
+/// Reviews an agent's access. Its uses are verified, but one node reports the grants.
+pub async fn access(agent: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<AccessReport>> {
+    let purposes = registry::purposes(tenant, connection).await?;
+    let (entries, summary) = lineage::entries(vec![lineage::key(tenant, Dimension::Agent, agent)], window, connection).await?;
+    let review = review_access(&entries, &purposes.declarations());
+    let uses = |all: BTreeMap<String, Usage>| {
+        let report = |(name, usage): (String, Usage)| UsageReport {
+            name,
+            times: usage.times.into(),
+            risk: usage.tier.as_str_name().trim_start_matches("RISK_TIER_"),
+            last_index: usage.last.0.into(),
+            last_unix_ns: usage.last.1.into(),
+        };
+        all.into_iter().map(report).collect()
+    };
+    Ok(purposes.map(|_| AccessReport {
+        purposes: review.purposes.into_iter().map(|(id, declared)| PurposeUse { id, declared: declared == PurposeDeclared::Yes }).collect(),
+        any_tool: review.any_tool,
+        any_resource: review.any_resource,
+        tools_used: uses(review.tools),
+        resources_used: uses(review.resources),
+        granted_not_used: UnusedGrants {
+            tools: review.tools_not_used,
+            resources: review.resources_not_used,
+            credentials: review.credentials_not_used,
+        },
+        used_not_granted: UngrantedUses { tools: review.tools_not_granted, resources: review.resources_not_granted },
+        summary,
+        not_proven: vec!["what the purposes grant, which comes from the node. What was used is proven as far as the summary says"],
+    }))
+}

@@ -1,0 +1,163 @@
+//! How complete the record is: the share of attributed events, and the gaps in a collector's reports.
+
+use anyhow::{Result, ensure};
+use proofline_client::{coverage_of, numbering_of};
+use proofline_proto::v1::Dimension;
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
+
+use crate::{
+    basis::WithBasis,
+    clock::SECOND_NS,
+    collector,
+    connection::Connection,
+    json::Decimal,
+    lineage::{self, QueryResult, Window},
+};
+
+/// How many events can be attributed.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CoverageReport {
+    pub events: Decimal,
+    /// Events that name an initiator and an agent.
+    pub attributed: Decimal,
+    pub with_credential: Decimal,
+    pub with_purpose: Decimal,
+    pub delegation_verified: Decimal,
+    pub delegation_asserted: Decimal,
+    pub rejected: Decimal,
+    /// Repeated reports of one call.
+    pub reported_again: Decimal,
+    /// Event counts by reason.
+    #[serde(serialize_with = "as_map")]
+    #[schemars(with = "std::collections::BTreeMap<String, Decimal>")]
+    pub unattributed: Vec<(&'static str, Decimal)>,
+    /// Event counts by vantage.
+    #[serde(serialize_with = "as_map")]
+    #[schemars(with = "std::collections::BTreeMap<String, Decimal>")]
+    pub vantages: Vec<(&'static str, Decimal)>,
+    pub summary: QueryResult,
+    /// The inputs that one node reported without a proof.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_proven: Vec<&'static str>,
+}
+
+/// Keeps the order of the enum's values.
+fn as_map<S: Serializer>(counts: &[(&'static str, Decimal)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(counts.iter().copied())
+}
+
+/// Measures all events, or those of one tenant's collectors. Which collectors those are is one node's report.
+pub async fn coverage(tenant: Option<&str>, window: &Window, connection: &Connection) -> Result<WithBasis<CoverageReport>> {
+    let (mut keys, mut not_proven, mut reported) = (Vec::new(), Vec::new(), None);
+    if let Some(tenant) = tenant {
+        let collectors = collector::list(Some(tenant), connection).await?;
+        keys.extend(collectors.registrations().map(collector::key));
+        ensure!(!keys.is_empty(), "tenant {tenant:?} has no collector, so nothing was recorded for it. Check that it is spelled right");
+        not_proven.push("which collectors the tenant has, which comes from the node");
+        reported = Some(collectors.basis);
+    }
+    let (entries, summary) = lineage::entries(keys, window, connection).await?;
+    let (counts, basis) = (coverage_of(&entries), reported.unwrap_or_else(|| summary.basis()));
+    let value = CoverageReport {
+        events: counts.events.into(),
+        attributed: counts.attributed.into(),
+        with_credential: counts.with_credential.into(),
+        with_purpose: counts.with_purpose.into(),
+        delegation_verified: counts.delegation_verified.into(),
+        delegation_asserted: counts.delegation_asserted.into(),
+        rejected: counts.rejected.into(),
+        reported_again: counts.again.into(),
+        unattributed: counts
+            .unattributed
+            .iter()
+            .map(|(why, count)| (why.as_str_name().trim_start_matches("UNATTRIBUTED_REASON_"), Decimal(*count)))
+            .collect(),
+        vantages: counts
+            .vantages
+            .iter()
+            .map(|(from, count)| (from.as_str_name().trim_start_matches("VANTAGE_"), Decimal(*count)))
+            .collect(),
+        summary,
+        not_proven,
+    };
+    Ok(WithBasis { value, basis })
+}
+
+/// The gaps in one collector's reports.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CollectorReport {
+    pub epochs: Vec<EpochReport>,
+    pub heartbeats: Decimal,
+    /// Events that heartbeats report as dropped.
+    pub dropped: Decimal,
+    pub silences: Vec<Silence>,
+    pub miscounted: Vec<Miscount>,
+    /// Entries that record two different batches for one position.
+    pub equivocations: Vec<Decimal>,
+    pub summary: QueryResult,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct EpochReport {
+    pub lane: u32,
+    pub epoch: Decimal,
+    /// The entry that opened it, if that is in the window.
+    pub opened: Option<Decimal>,
+    pub batches: Decimal,
+    pub events: Decimal,
+    pub rejected: Decimal,
+    pub closed: bool,
+    /// Sequence numbers of batches that the log lacks.
+    pub missing: Vec<Decimal>,
+}
+
+/// A time without an entry, between two entries.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+pub struct Silence {
+    pub before: Decimal,
+    #[serde(rename = "behind")]
+    pub after: Decimal,
+    pub ns: Decimal,
+}
+
+/// A heartbeat that counts other events than the log has.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+pub struct Miscount {
+    pub index: Decimal,
+    #[serde(rename = "said")]
+    pub claimed: Decimal,
+    pub recorded: Decimal,
+}
+
+/// Reviews a collector. More than `silence_s` seconds without an entry count as a gap.
+pub async fn collector_gaps(id: &str, silence_s: u64, window: &Window, connection: &Connection) -> Result<WithBasis<CollectorReport>> {
+    let (entries, summary) = lineage::entries(vec![lineage::key("", Dimension::Collector, id)], window, connection).await?;
+    let numbering = numbering_of(&entries, silence_s.saturating_mul(SECOND_NS));
+    let epochs = numbering.epochs.into_iter().map(|((lane, epoch), it)| EpochReport {
+        lane,
+        epoch: epoch.into(),
+        opened: it.opened.map(Into::into),
+        batches: it.batches.into(),
+        events: it.events.into(),
+        rejected: it.rejected.into(),
+        closed: it.closed,
+        missing: it.missing.into_iter().map(Decimal).collect(),
+    });
+    let silences =
+        numbering.silences.into_iter().map(|(before, after, ns)| Silence { before: before.into(), after: after.into(), ns: ns.into() });
+    let miscounts = numbering.miscounted.into_iter();
+    let basis = summary.basis();
+    let value = CollectorReport {
+        epochs: epochs.collect(),
+        heartbeats: numbering.heartbeats.into(),
+        dropped: numbering.dropped.into(),
+        silences: silences.collect(),
+        miscounted: miscounts
+            .map(|(index, claimed, recorded)| Miscount { index: index.into(), claimed: claimed.into(), recorded: recorded.into() })
+            .collect(),
+        equivocations: numbering.equivocations.into_iter().map(Into::into).collect(),
+        summary,
+    };
+    Ok(WithBasis { value, basis })
+}

@@ -1,0 +1,195 @@
+//! Accesses that a target reported and that no allowed intent explains. One query fetches the reports, and a second the intents.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use proofline_client::{IntentMatch, ReportedAccess, ReportedAccesses};
+use proofline_proto::v1;
+use proofline_verifier::{EntryIndex, EntryKey, LogEntry, STARTS_MAX};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    agent,
+    basis::WithBasis,
+    clock::SECOND_NS,
+    collector,
+    connection::Connection,
+    describe,
+    json::Decimal,
+    lineage::{self, Completeness, QueryResult, Window, WindowBound},
+};
+
+/// The default for how many seconds an intent explains accesses.
+pub const INTENT_WINDOW_S: u64 = 300;
+
+/// Accesses that a target reported and that no allowed intent explains.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UnexplainedAccesses {
+    /// All accesses that targets reported in the window.
+    pub reported: Decimal,
+    #[serde(rename = "unasked")]
+    pub unexplained: Decimal,
+    pub of_unregistered_agents: Decimal,
+    pub completeness: Completeness,
+    /// Those of unregistered agents first, then by time.
+    pub accesses: Vec<UnexplainedAccess>,
+    summaries: Vec<QueryResult>,
+    /// The inputs that one node reported without a proof.
+    pub not_proven: Vec<&'static str>,
+    /// Why the result may lack reports or intents.
+    #[serde(skip)]
+    pub gap: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UnexplainedAccess {
+    pub index: Decimal,
+    pub happened_unix_ns: Decimal,
+    pub agent_id: String,
+    registered: bool,
+    pub subject: String,
+    pub credential_id: String,
+    pub session_id: String,
+    pub resource: String,
+    pub verb: String,
+    pub status: String,
+    /// A matching intent that the ledger did not allow.
+    pub refused_intent: Option<RefusedIntent>,
+    #[serde(skip)]
+    pub actor: ActorKind,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+pub struct RefusedIntent {
+    pub index: Decimal,
+    pub verdict: &'static str,
+}
+
+/// Whether the registry knows the agent. The list is sorted in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ActorKind {
+    Unregistered,
+    Unnamed,
+    Registered,
+}
+
+/// The lineage keys of a tenant's collectors, revoked ones included.
+#[derive(Clone, Debug)]
+pub struct TenantCollectors {
+    all: Vec<v1::Key>,
+    /// Those that may report for a target.
+    pub targets: Vec<v1::Key>,
+}
+
+impl TenantCollectors {
+    pub async fn load(tenant: &str, connection: &Connection) -> Result<Self> {
+        let list = collector::list(Some(tenant), connection).await?;
+        let targets = list.registrations().filter(|it| it.vantages().any(|from| from == v1::Vantage::TargetObserved));
+        Ok(Self { targets: targets.map(collector::key).collect(), all: list.registrations().map(collector::key).collect() })
+    }
+}
+
+impl UnexplainedAccesses {
+    /// The window selects the reports. Their intents may be anywhere in the log. `progress` is called for each entry.
+    pub async fn find(
+        tenant: &str,
+        collectors: &TenantCollectors,
+        within_s: u64,
+        window: &Window,
+        connection: &Connection,
+        progress: impl Fn(),
+    ) -> Result<WithBasis<Self>> {
+        let mut reported = ReportedAccesses::new(within_s.saturating_mul(SECOND_NS));
+        let (mut first_commit, mut rejected) = (u64::MAX, Vec::new());
+        let add = |entry: &LogEntry| {
+            progress();
+            first_commit = first_commit.min(entry.committed_unix_ns);
+            reported.add(entry);
+            rejected.extend(matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index));
+        };
+        let mut summaries = query(&collectors.targets, window, connection, add).await?;
+        if let Some(earliest) = reported.earliest_intent_ns() {
+            // The log records each query, so many keys are not queried in many chunks.
+            let keys = if reported.keys().len() <= STARTS_MAX {
+                reported.keys().map(EntryKey::to_message).collect()
+            } else {
+                collectors.all.clone()
+            };
+            let window = Window { from: Some(WindowBound::UnixNs(earliest.min(first_commit))), to: None, purpose: window.purpose.clone() };
+            let compare = |entry: &LogEntry| {
+                progress();
+                reported.compare(entry);
+            };
+            summaries.extend(query(&keys, &window, connection, compare).await?);
+        }
+        let agents = agent::list(tenant, None, connection).await?;
+        let registered: BTreeSet<_> = agents.agents.iter().filter(|it| it.is_registered()).map(|it| it.agent_id.as_str()).collect();
+        let unexplained = reported.all().iter().filter(|it| !matches!(it.explained, IntentMatch::Allowed(_)));
+        let mut accesses: Vec<_> = unexplained.map(|it| UnexplainedAccess::new(it, &registered)).collect();
+        accesses.sort_by_key(|it| (it.actor, it.happened_unix_ns, it.index));
+        let gap = gap(&summaries, &rejected);
+        Ok(agents.map(|_| Self {
+            reported: reported.all().len().into(),
+            unexplained: accesses.len().into(),
+            of_unregistered_agents: accesses.partition_point(|it| it.actor == ActorKind::Unregistered).into(),
+            completeness: if gap.is_some() { Completeness::Incomplete } else { Completeness::Complete },
+            accesses,
+            summaries,
+            not_proven: vec!["which collectors the tenant has and which agents are registered, which comes from the node"],
+            gap,
+        }))
+    }
+
+    /// Returns the index before which the reports end.
+    pub fn end(&self) -> u64 {
+        self.summaries.first().map_or(0, |it| it.summary.question.to.0)
+    }
+}
+
+impl UnexplainedAccess {
+    fn new(access: &ReportedAccess, registered: &BTreeSet<&str>) -> Self {
+        let actor = match registered.contains(access.agent.as_str()) {
+            true => ActorKind::Registered,
+            false if access.agent.is_empty() => ActorKind::Unnamed,
+            false => ActorKind::Unregistered,
+        };
+        Self {
+            index: access.index.into(),
+            happened_unix_ns: access.unix_ns.into(),
+            agent_id: access.agent.clone(),
+            registered: actor == ActorKind::Registered,
+            subject: access.subject.clone(),
+            credential_id: access.credential.clone(),
+            session_id: access.session.clone(),
+            resource: access.resource.clone(),
+            verb: access.verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase(),
+            status: access.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase(),
+            refused_intent: match access.explained {
+                IntentMatch::Refused(index, verdict) => Some(RefusedIntent { index: index.into(), verdict: describe::verdict(verdict) }),
+                IntentMatch::No | IntentMatch::Allowed(_) => None,
+            },
+            actor,
+        }
+    }
+}
+
+/// Passes the verified entries of any number of keys to `each`.
+async fn query(keys: &[v1::Key], window: &Window, connection: &Connection, mut each: impl FnMut(&LogEntry)) -> Result<Vec<QueryResult>> {
+    let mut results = Vec::new();
+    for starts in keys.chunks(STARTS_MAX) {
+        let result = lineage::trace(window.entries_of(starts.to_vec()), window.purpose.clone(), connection, |page, _| {
+            page.verified.found.iter().for_each(|one| each(&one.entry));
+            Ok(())
+        });
+        results.push(result.await?);
+    }
+    Ok(results)
+}
+
+/// `rejected` are the entries that record a rejection in place of a report.
+fn gap(results: &[QueryResult], rejected: &[EntryIndex]) -> Option<String> {
+    let of_rejected =
+        |first| format!("the ledger rejected {} of the targets' events; `proofline log show {first}` shows the first", rejected.len());
+    results.iter().find(|it| it.completeness() != Completeness::Complete).map(QueryResult::detail).or(rejected.first().map(of_rejected))
+}

@@ -1,0 +1,228 @@
+//! Rules: the active set, what each rule means, and its recent findings.
+
+pub mod simulation;
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use anyhow::{Context as _, Result};
+use proofline_client::Link;
+use proofline_ledger::{Mode, Rule, RuleProblem, RuleSet};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::{LogEntry, escape, rule_description};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::WithBasis,
+    clock::{HOUR_NS, now_ns},
+    connection::Connection,
+    describe,
+    json::Decimal,
+    lineage,
+};
+
+/// The prefix of the findings that the ledger makes without any rule.
+pub const BUILT_IN: &str = "built-in/";
+
+/// An activated rule set, and the history of activations.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ActivatedRules {
+    /// Null if no rules are in force.
+    pub rule_set: Option<Activation>,
+    /// The Cedar text.
+    pub rules: String,
+    engine: String,
+    /// Newest first.
+    pub activations: Vec<Activation>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Activation {
+    pub activated_index: Decimal,
+    /// RFC 3339.
+    pub activated: String,
+    pub digest: String,
+    pub simulation_digest: String,
+    #[serde(skip)]
+    pub summary: v1::RuleSetSummary,
+}
+
+/// Fetches the set that an entry activated, or the one in force.
+pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result<WithBasis<ActivatedRules>> {
+    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0) };
+    let response = connection.client.call(|link: Link| async move { link.control_api().get_rules(request).await }).await?;
+    let activation = |summary: v1::RuleSetSummary| Activation {
+        activated_index: summary.activated_index.into(),
+        activated: describe::time(summary.activated_unix_ns),
+        digest: hex::encode(&summary.digest),
+        simulation_digest: hex::encode(&summary.simulation_digest),
+        summary,
+    };
+    Ok(connection.reported(ActivatedRules {
+        rule_set: response.rule_set.map(activation),
+        rules: response.rules,
+        engine: response.engine,
+        activations: response.activations.into_iter().map(activation).collect(),
+    }))
+}
+
+impl ActivatedRules {
+    /// Parses the text, and checks it against the digest that every decision names.
+    pub fn parse(&self) -> Result<Option<RuleSet>> {
+        let parse = |activation: &Activation| {
+            let parsed = RuleSet::parse(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
+            parsed.context("the node sent rules with a wrong digest: ask another one with --node")
+        };
+        self.rule_set.as_ref().map(parse).transpose()
+    }
+}
+
+/// The annotations of one rule.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RuleSummary {
+    pub id: String,
+    /// What happens when it matches.
+    pub containment: &'static str,
+    /// What happens when it cannot be evaluated.
+    pub on_error: &'static str,
+    pub severity: String,
+    pub mode: RuleMode,
+    /// OWASP's codes for the risks that it covers.
+    pub asi: String,
+    pub description: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RuleMode {
+    Enforce,
+    Observe,
+}
+
+impl From<&Rule> for RuleSummary {
+    fn from(rule: &Rule) -> Self {
+        Self {
+            id: rule.id.clone(),
+            containment: rule.consequence.name(),
+            on_error: rule.on_error.name(),
+            severity: rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+            mode: if rule.mode == Mode::Observe { RuleMode::Observe } else { RuleMode::Enforce },
+            asi: rule.asi.clone(),
+            description: rule.description.clone(),
+        }
+    }
+}
+
+/// One rule in full, or the meaning of a finding that no rule of the set makes.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum RuleDetail {
+    Rule {
+        #[serde(flatten)]
+        summary: RuleSummary,
+        /// The Cedar text.
+        source: String,
+    },
+    Finding {
+        id: String,
+        description: &'static str,
+        source: (),
+    },
+}
+
+impl RuleDetail {
+    /// Looks an id up in a set, then among the built-in findings and the shipped rules.
+    pub fn find(id: &str, set: Option<&RuleSet>) -> Option<Self> {
+        let in_set = |set: &RuleSet| {
+            Some(Self::Rule {
+                summary: set.rules().find(|rule| rule.id == id)?.into(),
+                source: set.source(id).unwrap_or_default().to_owned(),
+            })
+        };
+        set.and_then(in_set).or_else(|| Some(Self::Finding { id: id.to_owned(), description: rule_description(id)?, source: () }))
+    }
+}
+
+/// Formats the problems of a rule file, one on each line.
+pub fn format_problems(file: &str, problems: &[RuleProblem]) -> String {
+    problems.iter().map(|problem| format!("{file}:{}", escape(&problem.to_string()))).collect::<Vec<_>>().join("\n")
+}
+
+/// The descriptions of the active rules, by id.
+#[derive(Clone, Debug, Default)]
+pub struct RuleDescriptions(BTreeMap<String, String>);
+
+impl RuleDescriptions {
+    /// Fetches the active rules. If the caller may not read them, or the request times out, only the shipped rules have descriptions.
+    pub async fn in_force(connection: &Connection) -> Self {
+        let set = activated(None, &connection.with_short_timeout()).await.and_then(|rules| rules.parse());
+        set.ok().flatten().map_or_else(Self::default, |set| Self::of_set(&set))
+    }
+
+    pub fn of_set(set: &RuleSet) -> Self {
+        Self(set.rules().map(|rule| (rule.id.clone(), rule.description.clone())).collect())
+    }
+
+    /// Returns what a finding means, or the empty string.
+    pub fn of(&self, rule_id: &str) -> &str {
+        // A rule without a description may have the id of a shipped rule, and mean something else.
+        self.0.get(rule_id).map(String::as_str).or_else(|| rule_description(rule_id)).unwrap_or_default()
+    }
+}
+
+/// The active rules, each with its finding count in one tenant, kept current from a stream.
+#[derive(Clone, Debug)]
+pub struct ActiveRules {
+    pub set: Option<v1::RuleSetSummary>,
+    pub text: String,
+    /// The most severe first.
+    pub rules: Vec<(Rule, v1::KeyCount)>,
+    /// From when findings count as recent: a day before the load.
+    pub since_unix_ns: u64,
+    /// Positions of the rules with recent findings: the most severe first, then in stream order.
+    recent: Vec<usize>,
+}
+
+impl ActiveRules {
+    pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
+        let active = activated(None, connection).await?.value;
+        let mut rules: Vec<_> = active.parse()?.iter().flat_map(RuleSet::rules).cloned().collect();
+        rules.sort_by_key(|rule| Reverse(rule.severity));
+        let keys: Vec<_> = rules.iter().map(|rule| lineage::key(tenant, Dimension::Rule, &rule.id)).collect();
+        let since_unix_ns = now_ns().saturating_sub(24 * HOUR_NS);
+        Ok(lineage::count(&keys, since_unix_ns, connection).await?.map(|counts| Self {
+            set: active.rule_set.map(|it| it.summary),
+            text: active.rules,
+            recent: counts.iter().enumerate().filter(|(_, count)| count.recent > 0).map(|(position, _)| position).collect(),
+            rules: rules.into_iter().zip(counts).collect(),
+            since_unix_ns,
+        }))
+    }
+
+    /// Returns the rules with recent findings.
+    pub fn recent(&self) -> impl Iterator<Item = &(Rule, v1::KeyCount)> {
+        self.recent.iter().filter_map(|position| self.rules.get(*position))
+    }
+
+    /// Returns whether an entry was judged by a newer set. An activation belongs to no tenant, so a tenant's stream shows it only this way.
+    pub fn is_outdated_by(&self, entry: &LogEntry) -> bool {
+        let digest = entry.decision.as_ref().map(|it| &it.rule_set_digest).filter(|digest| !digest.is_empty());
+        digest.is_some_and(|digest| self.set.as_ref().is_none_or(|set| entry.index.0 > set.activated_index && *digest != set.digest))
+    }
+
+    /// Counts the findings of a streamed entry, unless they are counted already.
+    pub fn apply(&mut self, entry: &LogEntry) {
+        for finding in entry.decision.iter().flat_map(|it| &it.findings) {
+            let found =
+                self.rules.iter_mut().enumerate().find(|(_, (rule, count))| rule.id == finding.rule_id && count.last_index < entry.index.0);
+            let Some((position, (_, count))) = found else { continue };
+            self.recent.extend((count.recent == 0).then_some(position));
+            *count = v1::KeyCount {
+                entries: count.entries + 1,
+                recent: count.recent + 1,
+                last_index: entry.index.0,
+                last_unix_ns: entry.committed_unix_ns,
+            };
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Applies a candidate rule set to past events, and reports the findings that it would add and remove.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail};
+use proofline_client::{EntryReader, ReadMode};
+use proofline_ledger::{RuleDifference, RuleSet, Simulation};
+use proofline_verifier::EntryIndex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{basis::WithBasis, connection::Connection, json::Document};
+
+/// The file of a simulation. An activation signs its digest. Numbers are decimal strings.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SimulationReport {
+    pub schema: String,
+    pub origin: String,
+    pub rule_set_digest: String,
+    pub from: String,
+    /// Exclusive.
+    pub to: String,
+    checkpoint_size: String,
+    checkpoint_root: String,
+    pub events: String,
+    pub rules: BTreeMap<String, RuleReport>,
+}
+
+/// The findings of one rule, compared with those that the log records.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RuleReport {
+    pub kept: String,
+    pub added: String,
+    pub removed: String,
+    /// The first entries that differ.
+    pub examples: Vec<String>,
+}
+
+/// The findings that a rule set would add and remove.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SimulationResult {
+    pub report: SimulationReport,
+    /// BLAKE3 of the report's file.
+    #[serde(serialize_with = "as_hex")]
+    #[schemars(with = "String")]
+    pub digest: blake3::Hash,
+    /// The exact text of that file.
+    #[serde(skip)]
+    pub file: String,
+}
+
+fn as_hex<S: serde::Serializer>(digest: &blake3::Hash, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(digest)
+}
+
+/// Judges the events from entry `from` until before `to`, or until the newest checkpoint. `progress` gets the entries read, and their total.
+pub async fn simulate(
+    candidate: &RuleSet,
+    from: u64,
+    to: Option<u64>,
+    connection: &Connection,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<WithBasis<SimulationResult>> {
+    connection.catch_up().await;
+    let checkpoint = connection.checked_checkpoint().await?.checkpoint;
+    let to = to.unwrap_or(checkpoint.size.0);
+    if to > checkpoint.size.0 || from > to {
+        bail!("the window is {from}..{to}, and the checkpoint covers {} entries", checkpoint.size);
+    }
+    let mut simulation = Simulation::new(candidate, from..to)?;
+    let earlier: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
+    let (mut read, total) = (0, earlier + checkpoint.size.within_log().0);
+    // A batch that begins in the window may end after it, so read up to the checkpoint, which never splits a batch.
+    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), ReadMode::Until(EntryIndex(checkpoint.size.0)));
+    while let Some(run) = entries.next().await? {
+        read += run.entries.len() as u64;
+        progress(read, total);
+        for entry in run.entries {
+            simulation.push(entry).context("the log is not what its submissions produce")?;
+        }
+    }
+    connection.losses()?.iter().for_each(|lost| connection.warn(&format!("{lost}, and are not judged")));
+    let (events, rules) = simulation.finish();
+    let report = SimulationReport {
+        schema: SimulationResult::SCHEMA.to_owned(),
+        origin: connection.profile.origin.clone(),
+        rule_set_digest: hex::encode(candidate.digest().0),
+        from: from.to_string(),
+        to: to.to_string(),
+        checkpoint_size: checkpoint.size.to_string(),
+        checkpoint_root: checkpoint.root.to_string(),
+        events: events.to_string(),
+        rules: rules.iter().map(|(rule, difference)| (rule.clone(), difference.into())).collect(),
+    };
+    let file = format!("{}\n", serde_json::to_string_pretty(&report)?);
+    // The entries are replayed, but not compared with the checkpoint's root.
+    Ok(connection.reported_at(Some(checkpoint.size.0), SimulationResult { digest: blake3::hash(file.as_bytes()), report, file }))
+}
+
+impl From<&RuleDifference> for RuleReport {
+    fn from(difference: &RuleDifference) -> Self {
+        let RuleDifference { kept, added, removed, examples, .. } = difference;
+        Self {
+            kept: kept.to_string(),
+            added: added.to_string(),
+            removed: removed.to_string(),
+            examples: examples.iter().map(ToString::to_string).collect(),
+        }
+    }
+}

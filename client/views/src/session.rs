@@ -1,0 +1,208 @@
+//! Sessions: their lists, and one session with its entries. One node reports all of this; a session's lineage is its proof.
+
+mod seal;
+mod search;
+mod watch;
+
+use std::ops::Range;
+
+use anyhow::Result;
+use proofline_client::{SessionName, SessionView};
+use proofline_proto::{
+    logs,
+    v1::{self, ContainmentAction},
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub use self::{
+    seal::{Rejections, seal_warning},
+    search::{SessionCursor, merge_overview, newest},
+    watch::{WatchGap, WatchPeriod, WatchReport, WatchStatus},
+};
+use crate::{
+    basis::WithBasis,
+    connection::Connection,
+    containment::ContainmentState,
+    entry::DecodedEntry,
+    json::{Decimal, Proto, deref_to_message, nonzero},
+};
+
+/// A session, and whether it is contained.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Session {
+    #[serde(flatten)]
+    summary: Proto<v1::SessionSummary>,
+    contained: IsContained,
+    /// The containment that covers it: a revocation, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    containment_id: Option<Decimal>,
+    #[serde(skip)]
+    containment: ContainmentState,
+}
+
+deref_to_message!(Session, summary, v1::SessionSummary);
+
+/// Whether the ledger denies a session's events. Treat `unknown` as "maybe".
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum IsContained {
+    Yes,
+    No,
+    Unknown,
+}
+
+/// The sessions of a tenant.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SessionList {
+    pub sessions: Vec<Session>,
+    /// False if the limit cut the list short.
+    pub is_whole: bool,
+    /// The size of the checkpoint that the list reflects.
+    pub checkpoint_size: Option<Decimal>,
+}
+
+/// One session with all its entries.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SessionDetail {
+    pub session: Session,
+    pub entries: Vec<DecodedEntry>,
+    pub watched: WatchReport,
+    /// Entries that reject an event which came after the seal.
+    rejected: Vec<Decimal>,
+    /// Whether `rejected` may be incomplete.
+    rejected_unknown: bool,
+    /// The size of the checkpoint that the entries reflect.
+    pub checkpoint_size: Decimal,
+    /// The rejections within the session's last log.
+    #[serde(skip)]
+    pub rejections: Rejections,
+}
+
+/// Lists at most `limit` sessions of all logs, or of one: with a filter the newest first, else by id.
+pub async fn list(
+    tenant: &str,
+    filter: Option<&v1::SessionFilter>,
+    log: Option<u32>,
+    limit: usize,
+    connection: &Connection,
+) -> Result<WithBasis<SessionList>> {
+    let client = connection.client_for(log).await?;
+    let (mut summaries, size) = match filter {
+        Some(filter) => newest(tenant, filter, limit.saturating_add(1), &client).await?,
+        None => client.sessions(tenant, limit.saturating_add(1)).await?,
+    };
+    let (is_whole, size) = (summaries.len() <= limit, nonzero(size.0));
+    summaries.truncate(limit);
+    let states = containment_states(&summaries, tenant, connection).await?;
+    let sessions = summaries.into_iter().zip(states).map(|(summary, state)| Session::new(summary, state)).collect();
+    Ok(connection.reported_at(size, SessionList { sessions, is_whole, checkpoint_size: size.map(Decimal) }))
+}
+
+/// Fetches a session with all its entries, including those that were committed just before the call.
+pub async fn detail(name: &SessionName, connection: &Connection) -> Result<WithBasis<SessionDetail>> {
+    connection.catch_up().await;
+    let SessionView { summary, members, size, rejected, rejected_unknown } = connection.client.session(name).await?;
+    // Later logs are not searched for rejections.
+    let has_later_log = summary.sealed && logs::log_of(size.0) < connection.client.newest_log();
+    let detail = SessionDetail {
+        watched: WatchReport::of(&summary, &members)?,
+        session: Session::load(summary, connection).await?,
+        entries: members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<_, _>>()?,
+        rejected: rejected.iter().copied().map(Decimal).collect(),
+        rejected_unknown: rejected_unknown || has_later_log,
+        checkpoint_size: size.into(),
+        rejections: Rejections { entries: rejected, is_unknown: rejected_unknown },
+    };
+    Ok(connection.reported_at(Some(size.0), detail))
+}
+
+/// Describes the entries that a range of logs lost, as the nodes report it.
+pub fn losses(of_logs: Range<u32>, connection: &Connection) -> Vec<String> {
+    let known = connection.client.known_logs();
+    let describe = |log| {
+        let lost = known.end(log)?.loss()?.lost();
+        (!lost.is_empty()).then(|| format!("entries {} to {} of log {log} are lost, and some may belong here", lost.start, lost.end - 1))
+    };
+    (of_logs.start..of_logs.end.min(known.newest())).filter_map(describe).collect()
+}
+
+async fn containment_states(sessions: &[v1::SessionSummary], tenant: &str, connection: &Connection) -> Result<Vec<ContainmentState>> {
+    let subject = |it: &v1::SessionSummary| v1::Target {
+        kind: v1::TargetKind::Session.into(),
+        tenant_id: tenant.to_owned(),
+        id: it.session_id.clone(),
+    };
+    let min_size = sessions.iter().map(|it| it.last_index + 1).max().unwrap_or(0);
+    ContainmentState::of(&sessions.iter().map(subject).collect::<Vec<_>>(), tenant, min_size, connection).await
+}
+
+impl Session {
+    fn new(summary: v1::SessionSummary, containment: ContainmentState) -> Self {
+        let contained = match containment.is_contained() {
+            Some(true) => IsContained::Yes,
+            Some(false) => IsContained::No,
+            None => IsContained::Unknown,
+        };
+        Self { summary: Proto(summary), contained, containment_id: containment.main().map(|it| it.containment_id.into()), containment }
+    }
+
+    async fn load(summary: v1::SessionSummary, connection: &Connection) -> Result<Self> {
+        let state = containment_states(std::slice::from_ref(&summary), &summary.tenant_id, connection).await?.pop();
+        Ok(Self::new(summary, state.unwrap_or(ContainmentState::Unknown)))
+    }
+
+    pub fn containment(&self) -> &ContainmentState {
+        &self.containment
+    }
+
+    /// Returns the logs during which the session was open, and whose lost entries may belong to it.
+    pub fn open_during(&self) -> Range<u32> {
+        logs::log_of(self.first_index)..if self.sealed { logs::log_of(self.last_index) } else { u32::MAX }
+    }
+
+    /// Says whether the session is open, sealed or contained.
+    pub fn state_label(&self) -> String {
+        let state = match (&self.containment, self.containment.main()) {
+            (_, Some(containment)) => {
+                let action = match containment.action() {
+                    ContainmentAction::SuspendSession => "suspended",
+                    ContainmentAction::RevokeSession => "revoked",
+                    ContainmentAction::QuarantineAgent => "agent quarantined",
+                    ContainmentAction::RevokeCredential => "credential revoked",
+                    ContainmentAction::HaltAgents => "agents halted",
+                    ContainmentAction::BlockServer | ContainmentAction::Unspecified => "contained",
+                };
+                format!("{action} (containment {})", containment.containment_id)
+            }
+            (ContainmentState::NotContained, None) => return if self.sealed { "sealed" } else { "open" }.to_owned(),
+            (ContainmentState::TooWide, None) => "blocked (too many ancestors)".to_owned(),
+            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => "unknown (upgrade the nodes)".to_owned(),
+        };
+        if self.sealed { format!("sealed, {state}") } else { state }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn session(sealed: bool, state: &ContainmentState) -> Session {
+        Session::new(v1::SessionSummary { sealed, ..Default::default() }, state.clone())
+    }
+
+    #[test]
+    fn the_state_names_the_revocation_and_the_seal() {
+        let by = |containment_id, action: ContainmentAction| v1::CoveringContainment { containment_id, action: action.into() };
+        let both = ContainmentState::Contained(vec![by(1, ContainmentAction::QuarantineAgent), by(2, ContainmentAction::RevokeSession)]);
+        let labels = |state| [false, true].map(|sealed| session(sealed, state).state_label());
+        assert_eq!(labels(&both), ["revoked (containment 2)", "sealed, revoked (containment 2)"]);
+        assert_eq!(labels(&ContainmentState::NotContained), ["open", "sealed"]);
+        assert_eq!(serde_json::to_string(&session(false, &both)).unwrap(), r#"{"contained":"yes","containment_id":"2"}"#);
+    }
+
+    #[test]
+    fn an_unknown_state_is_not_open() {
+        assert_eq!(serde_json::to_string(&session(false, &ContainmentState::Unknown)).unwrap(), r#"{"contained":"unknown"}"#);
+    }
+}

@@ -1,0 +1,70 @@
+//! Sessions that match a filter, newest first, paged over all logs.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use proofline_client::{Client, Link};
+use proofline_proto::{logs, v1};
+use proofline_verifier::TreeSize;
+
+/// A pagination cursor. Like an entry index, it encodes a log and a position in it.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionCursor(pub u64);
+
+impl SessionCursor {
+    pub async fn start(client: &Client) -> Result<Self> {
+        Ok(Self(logs::first(client.selected_log().unwrap_or(client.learn_logs().await?.newest()))))
+    }
+
+    /// Reads at most `limit` sessions, and returns where the list continues.
+    pub async fn page(
+        self,
+        tenant: &str,
+        filter: &v1::SessionFilter,
+        limit: usize,
+        client: &Client,
+    ) -> Result<(v1::FindSessionsResponse, Option<Self>)> {
+        let (log, before, page_size) = (logs::log_of(self.0), logs::within(self.0), u32::try_from(limit.min(1_000))?);
+        let call = |link: Link| {
+            let request = v1::FindSessionsRequest { tenant_id: tenant.to_owned(), filter: Some(filter.clone()), before, page_size };
+            async move { link.browse_api().find_sessions(request).await }
+        };
+        let page = client.of_log(log).call(call).await?;
+        let next = match page.next_before {
+            0 => log.checked_sub(1).filter(|_| client.selected_log().is_none()).map(logs::first),
+            before => Some(logs::first(log).saturating_add(before)),
+        };
+        Ok((page, next.map(Self)))
+    }
+}
+
+/// Returns the first `limit` sessions, and the tree size that the result covers.
+pub async fn newest(
+    tenant: &str,
+    filter: &v1::SessionFilter,
+    limit: usize,
+    client: &Client,
+) -> Result<(Vec<v1::SessionSummary>, TreeSize)> {
+    let (mut found, mut places) = (Vec::<v1::SessionSummary>::new(), BTreeMap::new());
+    let (mut cursor, mut size) = (Some(SessionCursor::start(client).await?), None);
+    while let Some(at) = cursor.filter(|_| found.len() < limit) {
+        let (page, next) = at.page(tenant, filter, limit - found.len(), client).await?;
+        (cursor, size) = (next, size.or(Some(page.size)));
+        for part in page.sessions.into_iter().filter_map(|it| it.session) {
+            let place = *places.entry(part.session_id.clone()).or_insert(found.len());
+            match found.get_mut(place) {
+                Some(later) => later.entries = later.entries.saturating_add(part.entries),
+                None => found.push(part),
+            }
+        }
+    }
+    Ok((found, TreeSize(size.unwrap_or_default())))
+}
+
+/// Adds a session, or its part in an earlier log to its row.
+pub fn merge_overview(found: &mut Vec<v1::SessionOverview>, part: v1::SessionOverview) {
+    let id = |it: &v1::SessionOverview| it.session.as_ref().map(|session| session.session_id.clone());
+    let Some(later) = found.iter_mut().find(|it| id(it) == id(&part)) else { return found.push(part) };
+    later.session.iter_mut().zip(part.session).for_each(|(whole, earlier)| whole.entries += earlier.entries);
+    (later.first_unix_ns, later.refused, later.partial) = (part.first_unix_ns, later.refused + part.refused, true);
+}

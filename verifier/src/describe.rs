@@ -1,0 +1,234 @@
+//! Entries in words, for the HTML report, the command line and the console. The text is not escaped.
+//!
+//! A report has room for [`entry`]. A table cell takes [`event_summary`], or a kind and [`event_detail`] in two columns.
+
+use proofline_proto::v1::{self, event::Body as EventBody};
+use prost::Message as _;
+use v1::entry_core::Body;
+
+use crate::completeness::EntryKeys;
+use crate::entry::LogEntry;
+use crate::registry::command_in_words;
+
+/// Describes an entry's action, its target and any amount of money.
+#[must_use]
+pub fn entry(entry: &LogEntry) -> String {
+    if let Some(body) = entry.event.as_ref().and_then(|event| event.body.as_ref()) {
+        return of_event(body);
+    }
+    match &entry.body {
+        Body::Containment(of) => containment(of),
+        Body::Command(of) => command(of, entry),
+        Body::Rejection(of) => joined(["event rejected:", &named(of.reason().as_str_name(), "REJECTION_REASON_")]),
+        other => entry_kind(other).to_owned(),
+    }
+}
+
+/// Describes an event in one short phrase: its action, its first resource, and any amount of money.
+#[must_use]
+pub fn event_summary(body: &EventBody) -> String {
+    let kind_and_detail = || format!("{} {}", event_kind(body), event_detail(body));
+    match body {
+        EventBody::ActionIntent(it) => {
+            let tool = it.tool.as_ref().map(|tool| tool.name.clone()).filter(|name| !name.is_empty());
+            phrase(tool.unwrap_or_else(|| verb(it.verb())), it.resources.iter(), it.amount_minor)
+        }
+        EventBody::ActionOutcome(it) => {
+            let resources = it.accesses.iter().filter_map(|access| access.resource.as_ref());
+            phrase(format!("outcome: {}", outcome(it.status(), &it.error_type)), resources, it.amount_minor)
+        }
+        EventBody::DataAccess(it) => phrase(verb(it.verb()), it.resource.iter(), 0),
+        EventBody::CredentialUsed(it) => phrase(kind_and_detail(), it.target.iter(), 0),
+        _ => kind_and_detail().trim_end().to_owned(),
+    }
+}
+
+/// Returns the most telling field of an event, to show next to its kind.
+#[must_use]
+pub fn event_detail(body: &EventBody) -> String {
+    let resource = |of: &Option<v1::Resource>| of.as_ref().map_or_else(String::new, |it| it.uri.clone());
+    let subject = |of: &Option<v1::Principal>| of.as_ref().map_or_else(String::new, |it| it.subject.clone());
+    let credential = |of: &Option<v1::Credential>| of.as_ref().map_or_else(String::new, |it| it.credential_id.clone());
+    match body {
+        EventBody::RunStarted(it) => it.workflow.clone(),
+        EventBody::RunEnded(it) => outcome(it.status(), &it.error_type),
+        EventBody::IntentDeclared(it) => it.declared_purpose.clone(),
+        EventBody::ModelCall(it) => format!("{} {}", it.request_model, outcome(it.status(), &it.error_type)),
+        EventBody::ActionIntent(it) => it.tool.as_ref().map_or_else(String::new, |tool| tool.name.clone()),
+        EventBody::ActionOutcome(it) => outcome(it.status(), &it.error_type),
+        EventBody::DataAccess(it) => resource(&it.resource),
+        EventBody::McpConnected(it) => it.name.clone(),
+        EventBody::SubAgentSpawned(it) => it.child_agent_id.clone(),
+        EventBody::HandedOff(it) => subject(&it.to),
+        EventBody::CredentialIssued(it) => credential(&it.credential),
+        EventBody::CredentialUsed(it) => credential(&it.credential),
+        EventBody::CredentialRevoked(it) => it.credential_id.clone(),
+        EventBody::PolicyDecision(it) => format!("{} {}", it.policy_id, verdict_label(it.verdict())),
+        EventBody::ApprovalRequested(it) => subject(&it.requester),
+        EventBody::ApprovalResolved(it) => format!("{} {}", subject(&it.approver), verdict_label(it.verdict())),
+        EventBody::StepUpCleared(it) => it.acr.clone(),
+        EventBody::MemoryAccess(it) => it.store_id.clone(),
+        EventBody::ToolDefined(it) => it.name.clone(),
+        EventBody::AgentSeen(it) => it.description.clone(),
+        EventBody::IdentityLinked(it) => subject(&it.linked),
+        EventBody::Heartbeat(it) => format!("{} events, {} dropped", it.events_since_last, it.dropped_since_last),
+        EventBody::Annotation(it) => it.key.clone(),
+    }
+}
+
+/// Names the type of an entry.
+#[must_use]
+pub fn entry_kind(body: &Body) -> &'static str {
+    match body {
+        Body::Event(_) => "event",
+        Body::Genesis(_) => "genesis",
+        Body::Command(_) => "command",
+        Body::Rejection(_) => "rejection",
+        Body::Equivocation(_) => "equivocation",
+        Body::LaneOpened(_) => "lane opened",
+        Body::LaneClosed(_) => "lane closed",
+        Body::Containment(_) => "containment",
+        Body::OutletDelivery(_) => "outlet delivery",
+        Body::StateCommitment(_) => "state commitment",
+        Body::AccessRecorded(_) => "access recorded",
+        Body::ErasureDeferred(_) => "erasure deferred",
+        Body::LogEnded(_) => "log ended",
+        Body::InheritedCollector(_) => "inherited collector",
+    }
+}
+
+/// Names the type of an event.
+#[must_use]
+pub fn event_kind(body: &EventBody) -> &'static str {
+    match body {
+        EventBody::RunStarted(_) => "run started",
+        EventBody::RunEnded(_) => "run ended",
+        EventBody::IntentDeclared(_) => "intent declared",
+        EventBody::ModelCall(_) => "model call",
+        EventBody::ActionIntent(_) => "action intent",
+        EventBody::ActionOutcome(_) => "action outcome",
+        EventBody::DataAccess(_) => "data access",
+        EventBody::McpConnected(_) => "MCP connected",
+        EventBody::SubAgentSpawned(_) => "sub-agent spawned",
+        EventBody::HandedOff(_) => "handed off",
+        EventBody::CredentialIssued(_) => "credential issued",
+        EventBody::CredentialUsed(_) => "credential used",
+        EventBody::CredentialRevoked(_) => "credential revoked",
+        EventBody::PolicyDecision(_) => "policy decision",
+        EventBody::ApprovalRequested(_) => "approval requested",
+        EventBody::ApprovalResolved(_) => "approval resolved",
+        EventBody::StepUpCleared(_) => "step-up cleared",
+        EventBody::MemoryAccess(_) => "memory access",
+        EventBody::ToolDefined(_) => "tool defined",
+        EventBody::AgentSeen(_) => "agent seen",
+        EventBody::IdentityLinked(_) => "identity linked",
+        EventBody::Heartbeat(_) => "heartbeat",
+        EventBody::Annotation(_) => "annotation",
+    }
+}
+
+/// Names a verdict in capitals.
+#[must_use]
+pub fn verdict_label(verdict: v1::Verdict) -> &'static str {
+    match verdict {
+        v1::Verdict::Unspecified => "-",
+        v1::Verdict::Allow => "ALLOW",
+        v1::Verdict::Deny => "DENY",
+        v1::Verdict::RequireApproval => "REQUIRE_APPROVAL",
+        v1::Verdict::StepUp => "STEP_UP",
+    }
+}
+
+/// Describes the observer of an event.
+pub(crate) fn vantage(vantage: v1::Vantage) -> &'static str {
+    match vantage {
+        v1::Vantage::Unspecified => "an unspecified source",
+        v1::Vantage::SelfReported => "the agent itself",
+        v1::Vantage::GatewayObserved => "a gateway",
+        v1::Vantage::TargetObserved => "the target system",
+        v1::Vantage::IdpObserved => "the identity provider",
+    }
+}
+
+/// Converts a protobuf enum name to words: `ACTION_VERB_TOOL_CALL` becomes "tool call".
+fn named(value: &str, prefix: &str) -> String {
+    let words = value.trim_start_matches(prefix).replace('_', " ").to_lowercase();
+    if words == "unspecified" { String::new() } else { words }
+}
+
+fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+fn of_event(body: &EventBody) -> String {
+    let kind = event_kind(body);
+    match body {
+        EventBody::ActionIntent(it) => {
+            let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
+            let verb = named(it.verb().as_str_name(), "ACTION_VERB_");
+            let what = [tool, &verb, kind].into_iter().find(|name| !name.is_empty()).unwrap_or_default();
+            joined([what, &uris(&it.resources), &amount(it.amount_minor)])
+        }
+        EventBody::ActionOutcome(it) => {
+            let touched = uris(it.accesses.iter().filter_map(|access| access.resource.as_ref()));
+            joined(["outcome:", &named(it.status().as_str_name(), "OUTCOME_STATUS_"), &touched, &amount(it.amount_minor)])
+        }
+        EventBody::DataAccess(it) => joined([kind, &named(it.verb().as_str_name(), "ACTION_VERB_"), &uris(&it.resource)]),
+        EventBody::CredentialUsed(it) => joined([kind, &uris(&it.target)]),
+        EventBody::ModelCall(it) => joined([kind, &it.request_model]),
+        EventBody::MemoryAccess(it) => joined([kind, &named(it.verb().as_str_name(), "MEMORY_VERB_"), &it.store_id, &it.record_id]),
+        EventBody::SubAgentSpawned(it) => joined([kind, &it.child_agent_id, &it.child_session_id]),
+        EventBody::HandedOff(it) => joined([kind, &it.to_session_id]),
+        EventBody::McpConnected(it) => joined([kind, &it.server_id]),
+        EventBody::ToolDefined(it) => joined([kind, &it.server_id, &it.name]),
+        EventBody::AgentSeen(it) => joined([kind, &it.description]),
+        EventBody::Annotation(it) => joined([kind, &it.key, &it.value]),
+        _ => kind.to_owned(),
+    }
+}
+
+fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
+    resources.into_iter().map(|it| it.uri.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+/// Events do not say in which currency an amount is.
+fn amount(minor: u64) -> String {
+    if minor == 0 { String::new() } else { format!("({minor} minor units)") }
+}
+
+fn containment(containment: &v1::Containment) -> String {
+    let target = |it: &v1::Target| {
+        let id = if it.id.is_empty() { &it.tenant_id } else { &it.id };
+        joined([named(it.kind().as_str_name(), "TARGET_KIND_").as_str(), id])
+    };
+    let targets: Vec<_> = containment.targets.iter().map(target).collect();
+    let change = named(containment.change().as_str_name(), "CONTAINMENT_CHANGE_");
+    let action = named(containment.action().as_str_name(), "CONTAINMENT_ACTION_");
+    let reason = if containment.reason.is_empty() { String::new() } else { format!(" ({})", containment.reason) };
+    format!("containment {} {change}: {action}, {}{reason}", containment.containment_id, targets.join(", "))
+}
+
+fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
+    let action = v1::Command::decode(&signed.command[..]).ok().and_then(|it| it.action);
+    let keys = EntryKeys::of(entry).carried;
+    let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
+    let signers: Vec<_> = signed.signatures.iter().map(|it| it.operator_id.as_str()).collect();
+    joined([action.as_ref().map_or("command", command_in_words), &about.join(", "), "signed by", &signers.join(", ")])
+}
+
+fn outcome(status: v1::OutcomeStatus, error: &str) -> String {
+    let status = status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase();
+    if error.is_empty() { status } else { format!("{status}: {error}") }
+}
+
+fn verb(verb: v1::ActionVerb) -> String {
+    verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase().replace('_', " ")
+}
+
+/// Names the first record, how many more there are, and the money. Events do not say in which currency that is.
+fn phrase<'a>(what: String, mut resources: impl Iterator<Item = &'a v1::Resource>, amount_minor: u64) -> String {
+    let first = resources.next().map(|resource| format!(" {}", resource.uri)).unwrap_or_default();
+    let more = Some(resources.count()).filter(|more| *more > 0).map(|more| format!(" +{more}")).unwrap_or_default();
+    let amount = Some(amount_minor).filter(|amount| *amount > 0).map(|amount| format!(", {amount} minor units")).unwrap_or_default();
+    format!("{what}{first}{more}{amount}")
+}
