@@ -25,7 +25,7 @@ const REGISTRARS: [&str; 2] = ["alice", "bob"];
 
 /// A replacement in progress, until the new node is a member and the old ones are not.
 #[derive(Clone, Debug)]
-pub(super) struct Replacement {
+pub(in crate::nodes) struct Replacement {
     step: ReplacementStep,
     /// Whether the step was tried before: its command may have been committed, and the answer lost.
     is_retried: bool,
