@@ -5,7 +5,7 @@ mod canonical;
 
 use std::{env, error::Error, path::PathBuf};
 
-use prost_types::DescriptorProto;
+use prost_types::{DescriptorProto, EnumDescriptorProto};
 
 /// Fields that mean the same in every command that has them: name, type, and how one is borrowed.
 const SHARED_FIELDS: [(&str, &str, &str); 7] = [
@@ -53,6 +53,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     std::fs::write(out.join("commands.rs"), dispatch(&commands) + &accessors(&commands))?;
     std::fs::write(out.join("canonical.rs"), canonical::refills(&messages, "Event")? + &canonical::writing(message(&messages, "Facts")?)?)?;
+    let enums = descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.enum_type);
+    std::fs::write(out.join("labels.rs"), enums.map(label).collect::<Result<String, _>>()?)?;
 
     let grpc = env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
@@ -98,6 +100,21 @@ fn accessors(commands: &[Command<'_>]) -> String {
         )
     });
     format!("impl crate::v1::command::Action {{\n{}}}\n", methods.concat())
+}
+
+/// Writes `label()` for an enum. Its values share the prefix of the first one, `PREFIX_UNSPECIFIED`.
+fn label(enumeration: &EnumDescriptorProto) -> Result<String, String> {
+    let (name, values) = (enumeration.name(), &enumeration.value);
+    let prefix = values.first().and_then(|first| first.name().strip_suffix("UNSPECIFIED"));
+    let prefix = prefix.filter(|prefix| values.iter().all(|value| value.name().starts_with(prefix)));
+    let prefix = prefix.ok_or_else(|| format!("the values of {name} need a common prefix, and the first must end in UNSPECIFIED"))?;
+    Ok(format!(
+        "impl crate::v1::{name} {{
+            /// Returns the protobuf name of the value without the prefix `{prefix}`.
+            pub fn label(self) -> &'static str {{ &self.as_str_name()[{}..] }}
+        }}\n",
+        prefix.len()
+    ))
 }
 
 fn prost_bytes(descriptors: &impl prost::Message) -> Vec<u8> {

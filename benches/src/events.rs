@@ -1,9 +1,7 @@
 //! Events of about 350 bytes, each different, made cheaply: the load generator shares the machine with what it measures.
 
-use std::time::UNIX_EPOCH;
-
 use proofline_cluster::TENANT;
-use proofline_proto::v1;
+use proofline_proto::{clock, v1};
 use prost::{Message as _, bytes::Bytes};
 
 /// An encoded event whose id is replaced for each copy.
@@ -45,7 +43,7 @@ impl EventTemplate {
         v1::Event {
             event_id: vec![0xff; 16],
             tenant_id: TENANT.to_owned(),
-            observed_unix_ns: now(),
+            observed_unix_ns: clock::now_unix_ns(),
             vantage: v1::Vantage::GatewayObserved.into(),
             session: Some(v1::SessionRef { session_id: session.to_owned(), task_id: "task-0001".to_owned(), ..Default::default() }),
             attribution: Some(attribution(agent)),
@@ -81,11 +79,6 @@ impl EventTemplate {
     pub(crate) fn len(&self) -> usize {
         self.encoded.len()
     }
-}
-
-/// What is observed long before it is sent carries a finding of its own.
-fn now() -> u64 {
-    UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
 fn attribution(agent: &str) -> v1::Attribution {

@@ -14,7 +14,10 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use proofline_client::{Client, VolatileLane};
 use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
 use prost::{Message as _, bytes::Bytes};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -117,7 +120,7 @@ fn event(caller: usize, event_id: Vec<u8>, body: Body) -> Bytes {
     let event = v1::Event {
         event_id,
         tenant_id: TENANT.to_owned(),
-        observed_unix_ns: std::time::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)),
+        observed_unix_ns: clock::now_unix_ns(),
         vantage: v1::Vantage::GatewayObserved.into(),
         session: Some(v1::SessionRef { session_id: format!("direct-{caller}"), ..Default::default() }),
         attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),

@@ -1,7 +1,10 @@
 //! The demo's incident: a coding agent with a human's token reaches a production database, and spawns an unregistered helper.
 
 use proofline_cluster::TENANT;
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
 use prost::Message as _;
 
 /// One event, with a plain description.
@@ -106,7 +109,7 @@ fn event(number: u8, session: &str, body: Body) -> v1::Event {
     v1::Event {
         event_id: event_id(number),
         tenant_id: TENANT.to_owned(),
-        observed_unix_ns: now_ns(),
+        observed_unix_ns: clock::now_unix_ns(),
         vantage: v1::Vantage::GatewayObserved.into(),
         session: Some(v1::SessionRef {
             session_id: session.to_owned(),
@@ -123,12 +126,6 @@ fn event(number: u8, session: &str, body: Body) -> v1::Event {
         body: Some(body),
         ..Default::default()
     }
-}
-
-/// The collector's clock: events are stamped as the demo runs.
-fn now_ns() -> u64 {
-    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn event_id(number: u8) -> Vec<u8> {

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate};
-use proofline_proto::v1;
+use proofline_proto::{shell, v1};
 
 /// File with the nodes' process ids, one per line, in node order.
 const PROCESSES: &str = "processes";
@@ -87,9 +87,7 @@ fn activation(plan: &Plan) -> String {
 
 /// Quotes a path for a shell.
 fn quoted(path: &Path) -> String {
-    let path = path.display().to_string();
-    let is_plain = path.chars().all(|it| it.is_alphanumeric() || "/._-+:@%".contains(it));
-    if is_plain { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    shell::quote(&path.to_string_lossy())
 }
 
 pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {

@@ -142,7 +142,7 @@ impl PlannedRelay {
         getrandom::fill(&mut token).context("the system has no random numbers")?;
         write_file(&relay.token, hex::encode(token).as_bytes(), IfExists::Replaced)?;
         fs::set_permissions(&relay.token, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
-        let vantage = vantage.as_str_name().trim_start_matches("VANTAGE_").replace('_', "-").to_ascii_lowercase();
+        let vantage = vantage.label().replace('_', "-").to_ascii_lowercase();
         let config = format!(
             "data_dir = \"data\"\n\n[listen]\nhttp = \"{}\"\nsocket = \"relay.sock\"\n\n[[tenant]]\nid = \"{TENANT}\"\nprofile = {profile:?}\nvantage = \"{vantage}\"\n{lines}\n\
              [[caller]]\nname = \"you\"\ntenant = \"{TENANT}\"\ntoken_file = \"token\"\nagents = [\"agent-1\", \"*\"]\nsubjects = [\"you\", \"*\"]\n",

@@ -6,7 +6,7 @@ use std::{
     io::{ErrorKind, Write as _},
     path::Path,
     process::ExitCode,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::Instant,
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -21,6 +21,7 @@ use proofline_jepsen::{
     succession::{self, Scenario},
     world::RunNetwork,
 };
+use proofline_proto::clock;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::arguments::{Cli, Command, PlantedArguments, RunArguments, ScheduleArguments, SimulateArguments, SuccessionArguments};
@@ -200,5 +201,5 @@ fn remove_data(directory: &Path) -> Result<()> {
 }
 
 fn seconds_now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    clock::since_epoch().as_secs()
 }

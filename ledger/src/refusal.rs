@@ -314,12 +314,12 @@ pub enum Refusal {
 }
 
 fn state_name(state: v1::AgentState) -> String {
-    state.as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase()
+    state.label().to_ascii_lowercase()
 }
 
 fn stage_name(stage: v1::IncidentStage) -> String {
     match stage {
         v1::IncidentStage::Unspecified => "nothing: it is closed".to_owned(),
-        stage => stage.as_str_name().trim_start_matches("INCIDENT_STAGE_").to_ascii_lowercase().replace('_', " "),
+        stage => stage.label().to_ascii_lowercase().replace('_', " "),
     }
 }

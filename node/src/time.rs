@@ -1,6 +1,8 @@
 //! This machine's monotonic and wall clocks.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
+
+use proofline_proto::clock;
 
 /// The maximum clock skew, in nanoseconds.
 pub(crate) const CLOCK_SKEW_MAX_NS: i128 = 5_000_000_000;
@@ -28,6 +30,5 @@ impl ClockInstant {
 /// Nanoseconds since 1970 by this machine's clock.
 #[must_use]
 pub fn unix_ns() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+    clock::now_unix_ns()
 }

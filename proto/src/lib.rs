@@ -3,11 +3,18 @@
 //! This crate holds no decision logic. `docs/FORMATS.md` specifies what the messages mean and which bytes are hashed and signed. The types
 //! are generated from this crate's `.proto` files.
 
+// The hidden modules are shared by the node and its clients, and are not a stable API.
+#[doc(hidden)]
+pub mod backoff;
 #[doc(hidden)]
 pub mod canonical;
+#[doc(hidden)]
+pub mod clock;
 pub mod console;
 pub mod logs;
 mod reason;
+#[doc(hidden)]
+pub mod shell;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]
@@ -15,6 +22,7 @@ mod reason;
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/commands.rs"));
     include!(concat!(env!("OUT_DIR"), "/canonical.rs"));
+    include!(concat!(env!("OUT_DIR"), "/labels.rs"));
 
     pub mod proofline {
         pub mod v1 {
@@ -36,3 +44,15 @@ pub use reason::Reason;
 
 /// The public API as a serialised `FileDescriptorSet`, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+#[cfg(test)]
+mod tests {
+    use super::v1;
+
+    #[test]
+    fn a_label_is_the_name_without_the_prefix_of_its_enum() {
+        assert_eq!(v1::Verdict::RequireApproval.label(), "REQUIRE_APPROVAL");
+        assert_eq!(v1::ContainmentAction::RevokeSession.label(), "REVOKE_SESSION");
+        assert_eq!(v1::OperatorRole::Unspecified.label(), "UNSPECIFIED");
+    }
+}

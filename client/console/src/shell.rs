@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use proofline_proto::shell::quote_printable;
+
 use crate::params::QueryParams;
 
 #[derive(Clone)]
@@ -25,7 +27,7 @@ impl CommandLine {
     pub(crate) fn option(mut self, name: &'static str, value: impl fmt::Display) -> Self {
         let value = value.to_string();
         if !value.is_empty() {
-            self.options += &format!(" --{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quoted(&value));
+            self.options += &format!(" --{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quote_printable(&value));
         }
         self
     }
@@ -40,24 +42,11 @@ impl fmt::Display for CommandLine {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { command, operand, options } = self;
         match operand {
-            Some(operand) if operand.starts_with('-') => write!(out, "{command}{options} -- {}", quoted(operand)),
-            Some(operand) => write!(out, "{command} {}{options}", quoted(operand)),
+            Some(operand) if operand.starts_with('-') => write!(out, "{command}{options} -- {}", quote_printable(operand)),
+            Some(operand) => write!(out, "{command} {}{options}", quote_printable(operand)),
             None => write!(out, "{command}{options}"),
         }
     }
-}
-
-/// The result is printable ASCII, so neither a terminal nor a browser acts on any part of it.
-fn quoted(value: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@,".contains(&byte);
-    if !value.is_empty() && value.bytes().all(is_plain) {
-        return value.to_owned();
-    }
-    if value.bytes().all(|byte| byte == b' ' || (byte.is_ascii_graphic() && byte != b'\'')) {
-        return format!("'{value}'");
-    }
-    let spelled = |byte: u8| if is_plain(byte) || byte == b' ' { char::from(byte).to_string() } else { format!("\\x{byte:02x}") };
-    format!("$'{}'", value.bytes().map(spelled).collect::<String>())
 }
 
 #[cfg(test)]

@@ -17,7 +17,10 @@ use proofline_client::{
     AppendError, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, Reason, exceeded_limit,
     truncate_event,
 };
-use proofline_proto::v1::{self, ApprovalState, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, ApprovalState, event::Body},
+};
 use proofline_tools::{Call, CallClassifier, Pseudonyms};
 use prost::Message as _;
 use serde_json::Value;
@@ -28,7 +31,7 @@ use self::idempotency::IdempotencyRecord;
 pub(crate) use self::idempotency::stored_outcome;
 use crate::{
     caller::Caller,
-    event::{PreparedIntent, fingerprint, now_ns, now_s, prepare_intent, request_id},
+    event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_id},
     fault::Fault,
     open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
     request::{self, AuthorizationRequest, OutcomeReport},
@@ -459,7 +462,7 @@ impl RequestState {
 fn follow_up_event(base: &v1::Event, body: impl FnOnce(Vec<u8>) -> Option<Body>) -> v1::Event {
     v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
-        observed_unix_ns: now_ns(),
+        observed_unix_ns: clock::now_unix_ns(),
         payloads: Vec::new(),
         body: body(base.event_id.clone()),
         ..base.clone()

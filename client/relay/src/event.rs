@@ -1,10 +1,11 @@
 //! Converts callers' requests into ledger events.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use proofline_client::{ExceededLimit, exceeded_limit};
 use proofline_ledger::misformed;
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
 use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use prost::Message as _;
 use serde_json::Value;
@@ -145,19 +146,14 @@ fn session(id: &str, parent: &str) -> v1::SessionRef {
 }
 
 fn observed(given: Option<&str>) -> Result<u64, ApiError> {
-    let Some(given) = given else { return Ok(now_ns()) };
+    let Some(given) = given else { return Ok(clock::now_unix_ns()) };
     let time: Option<jiff::Timestamp> = given.parse().ok();
     let time = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok());
     time.ok_or_else(|| ApiError::invalid("observed", "a time such as 2026-03-02T12:00:00Z"))
 }
 
-pub(crate) fn now_ns() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)
-}
-
 pub(crate) fn now_s() -> u64 {
-    now_ns() / 1_000_000_000
+    clock::now_unix_ns() / 1_000_000_000
 }
 
 /// Refuses an event that the ledger would reject for its form or its size.

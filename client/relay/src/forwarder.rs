@@ -11,7 +11,7 @@ use std::{
 
 use proofline_client::{AppendError, AppendReport, Client, Collector, Epoch, Link, exceeded_limit, truncate_event};
 use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
-use proofline_proto::v1;
+use proofline_proto::{backoff::Backoff, v1};
 use prost::Message as _;
 use tokio::sync::watch;
 
@@ -107,11 +107,12 @@ impl Forwarder {
 
     /// Delivers until the directory turns out to be stale, and returns that fault.
     pub(crate) async fn run(mut self) -> Fault {
-        let (mut pause, mut conflicts) = (BACKOFF_MIN, 0);
+        let (mut backoff, mut conflicts) = (Backoff::new(BACKOFF_MIN, BACKOFF_MAX), 0);
         loop {
             let fault = match self.step(conflicts).await {
                 Ok(()) => {
-                    (pause, conflicts) = (BACKOFF_MIN, 0);
+                    backoff.reset();
+                    conflicts = 0;
                     continue;
                 }
                 Err(DeliveryFailure::Fault(fault)) => fault,
@@ -135,12 +136,10 @@ impl Forwarder {
                 FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => {}
             }
             tracing::warn!(collector = self.collector_id, cause = fault.cause.name(), "events wait: {fault}");
-            tokio::time::sleep(pause).await;
-            pause = if matches!(fault.cause, FaultCause::QuotaExceeded | FaultCause::LedgerRefuses) {
-                BACKOFF_MAX.min(pause * 2)
-            } else {
-                BACKOFF_MIN
-            };
+            tokio::time::sleep(backoff.next_delay()).await;
+            if !matches!(fault.cause, FaultCause::QuotaExceeded | FaultCause::LedgerRefuses) {
+                backoff.reset();
+            }
         }
     }
 

@@ -3,12 +3,15 @@
 mod identity_team;
 mod keys;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, dangerous::insecure_decode_claims, decode, decode_header};
-use proofline_proto::v1::{self, CredentialKind};
+use proofline_proto::{
+    clock,
+    v1::{self, CredentialKind},
+};
 use serde::Deserialize;
 
 use self::keys::JwksCache;
@@ -175,7 +178,7 @@ impl Issuer {
 }
 
 fn now_s() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+    clock::since_epoch().as_secs_f64()
 }
 
 fn nanoseconds(seconds: f64) -> u64 {

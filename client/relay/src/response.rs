@@ -46,7 +46,7 @@ pub(crate) struct Finding {
 
 impl Finding {
     pub(crate) fn from_proto(finding: &v1::Finding) -> Self {
-        let severity = finding.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
+        let severity = finding.severity().label().to_ascii_lowercase();
         Self { rule: finding.rule_id.clone(), severity }
     }
 }
@@ -153,7 +153,7 @@ impl ApiError {
 
     /// The ledger records what it rejects, with the reason.
     pub(crate) fn rejected(index: u64, receipt: &v1::EventReceipt) -> Self {
-        let reason = receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+        let reason = receipt.rejection().label().to_ascii_lowercase();
         let message = format!("the ledger rejected the event ({reason}), and recorded the rejection");
         let field = Some(receipt.field.clone()).filter(|it| !it.is_empty());
         Self { field, index: Some(index.to_string()), ..Self::new(ErrorCode::Rejected, message) }

@@ -6,13 +6,16 @@ use axum::{
     body::Body,
     http::{Response, StatusCode},
 };
-use proofline_proto::v1::{self, event::Body as Happening};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body as Happening},
+};
 use prost::Message as _;
 use serde_json::json;
 
 use crate::{
     caller::Caller,
-    event::{check, correlation, now_ns, request_id},
+    event::{check, correlation, request_id},
     identity::TokenVerifier,
     request::SignInRequest,
     response::{ApiError, ErrorCode, response},
@@ -48,7 +51,7 @@ impl Tenant {
         let event = v1::Event {
             event_id: id.as_bytes().to_vec(),
             tenant_id: self.id.clone(),
-            observed_unix_ns: now_ns(),
+            observed_unix_ns: clock::now_unix_ns(),
             vantage: self.vantage.into(),
             session: Some(v1::SessionRef { session_id: session.clone(), ..Default::default() }),
             attribution: Some(v1::Attribution {

@@ -1,9 +1,6 @@
 //! A collector that sends the same batch to several nodes at once until one responds, and reopens its lane at awkward moments.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::VecDeque, time::Duration};
 
 use proofline_simulation::workload::{
     batches::{LaneChain, SignedBatch},
@@ -22,7 +19,7 @@ use crate::{
     history::{Action, Actor, Answer, Outcome, Way},
     random::Random,
 };
-use proofline_proto::v1;
+use proofline_proto::{clock, v1};
 
 /// Attempts of earlier batches that may still be in flight.
 const STRAGGLERS_MAX: usize = 12;
@@ -107,7 +104,7 @@ impl Collector {
 
     pub(super) fn events(&mut self, count: u64, kind: EventKind) -> Vec<GeneratedEvent> {
         let session = |lot: &mut Random| self.context.families.session(lot);
-        (0..count).map(|_| self.maker.make(unix_now_ns(), kind, &session(&mut self.rng), &mut self.rng)).collect()
+        (0..count).map(|_| self.maker.make(clock::now_unix_ns(), kind, &session(&mut self.rng), &mut self.rng)).collect()
     }
 
     /// Sees events into the log, under whichever epoch takes them. No events close the epoch.
@@ -255,8 +252,4 @@ impl Collector {
     pub(super) async fn finish(mut self) {
         while self.tries.join_next().await.is_some() {}
     }
-}
-
-fn unix_now_ns() -> u64 {
-    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos()).unwrap_or_default()
 }

@@ -82,7 +82,7 @@ fn signers_in(page: &str, heading: &str) -> Vec<(String, String, usize)> {
 
 fn needed(action: &Action) -> (&'static str, usize) {
     let SignerRequirement { role, signers } = spec_of(action).authority;
-    (role.as_str_name().trim_start_matches("OPERATOR_ROLE_"), signers)
+    (role.label(), signers)
 }
 
 #[test]

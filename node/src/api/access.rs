@@ -370,7 +370,7 @@ pub enum AccessError {
 
 /// Formats alternative roles with their API names.
 fn format_roles(roles: &[Role]) -> String {
-    let names: Vec<_> = roles.iter().map(|role| role.as_str_name().trim_start_matches("ROLE_")).collect();
+    let names: Vec<_> = roles.iter().map(|role| role.label()).collect();
     names.join(" or ")
 }
 

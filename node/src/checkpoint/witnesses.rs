@@ -12,6 +12,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use proofline_ledger::{Endpoint, LogTree, Scheme, StoreFault, TreeSize, signed};
+use proofline_proto::backoff::Backoff;
 use proofline_verifier::{KeyError, NoteSignature, SignatureType, SignedNote, VerifierKey, cosignature_signed_bytes};
 use serde::Deserialize;
 use thiserror::Error;
@@ -249,7 +250,7 @@ impl Witnesses {
                     // Start over next time: the size that it reported is unverified, and may be wrong.
                     now.size = tree.size.start();
                 }
-                now.backoff_until = Instant::now() + BACKOFF_MIN.saturating_mul(1 << now.failures.min(6)).min(BACKOFF_MAX);
+                now.backoff_until = Instant::now() + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay(now.failures);
                 now.failures = now.failures.saturating_add(1);
                 None
             }

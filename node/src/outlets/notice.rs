@@ -1,8 +1,8 @@
 //! The webhook payload for one event: a pending approval request, or a rule's finding.
 
 use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
-use proofline_proto::console;
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
+use proofline_proto::{console, shell::quote};
 use proofline_verifier::{escape, rfc3339_of_nanoseconds, rule_description};
 use serde::Serialize;
 
@@ -55,7 +55,7 @@ pub(super) fn payload(origin: &str, message: &QueuedMessage, (event, decision): 
     let answer_until =
         if is_approval_request { to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
     let command = if is_approval_request {
-        format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", message.entry, quoted(&event.tenant_id))
+        format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", message.entry, quote(&event.tenant_id))
     } else {
         format!("proofline entry {}", message.entry)
     };
@@ -73,10 +73,10 @@ pub(super) fn payload(origin: &str, message: &QueuedMessage, (event, decision): 
         action: action(event),
         resources_left_out: resources.len().saturating_sub(RESOURCES_MAX),
         resources: resources.into_iter().take(RESOURCES_MAX).map(|uri| uri.chars().take(RESOURCE_CHARACTERS_MAX).collect()).collect(),
-        verdict: decision.verdict().as_str_name().trim_start_matches("VERDICT_").to_owned(),
+        verdict: decision.verdict().label().to_owned(),
         rule_id: &signal.rule_id,
         rule_description: description,
-        severity: signal.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+        severity: signal.severity().label().to_ascii_lowercase(),
         answer_until,
         command,
         link: link(origin, &event.tenant_id, message.entry.0),
@@ -123,7 +123,7 @@ fn intent(event: &Event) -> Option<&ActionIntent> {
 }
 
 fn action(event: &Event) -> String {
-    let verb = |of: ActionVerb| of.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase().replace('_', " ");
+    let verb = |of: ActionVerb| of.label().to_ascii_lowercase().replace('_', " ");
     match (&event.body, intent(event)) {
         (_, Some(intent)) => match intent.tool.as_ref().filter(|tool| !tool.name.is_empty()) {
             Some(tool) => tool.name.clone(),
@@ -139,16 +139,6 @@ fn resources(event: &Event) -> Vec<&str> {
         Some(Body::ActionIntent(intent)) => intent.resources.iter().map(|it| it.uri.as_str()).collect(),
         Some(Body::DataAccess(access)) => access.resource.iter().map(|it| it.uri.as_str()).collect(),
         _ => Vec::new(),
-    }
-}
-
-/// Quotes an argument for a shell where it needs that: a tenant may be named anything.
-fn quoted(argument: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '_' | '.' | '/' | ':' | '@');
-    if !argument.is_empty() && argument.chars().all(is_plain) {
-        argument.to_owned()
-    } else {
-        format!("'{}'", argument.replace('\'', r#"'"'"'"#))
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use proofline_proto::v1::{Outlet, outlet::Kind};
+use proofline_proto::{
+    backoff::Backoff,
+    v1::{Outlet, outlet::Kind},
+};
 use serde::Deserialize;
 
 use crate::net::http_client::{HttpError, HttpResponse};
@@ -124,8 +127,7 @@ pub(super) fn backoff(
     let pause = match protocol {
         OutletProtocol::SharedSignals if state.age >= policy.give_up_after => return None,
         OutletProtocol::SharedSignals => {
-            let doublings = state.attempts.saturating_sub(1).min(31);
-            policy.first.saturating_mul(1 << doublings).min(policy.first.saturating_mul(STREAM_BACKOFF_MAX))
+            Backoff::new(policy.first, policy.first.saturating_mul(STREAM_BACKOFF_MAX)).delay(state.attempts.saturating_sub(1))
         }
         // By age and not by attempts, so that a new leader resumes the schedule.
         OutletProtocol::Webhook => {

@@ -164,6 +164,6 @@ pub(super) fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
 }
 
 pub(crate) fn verdict(decision: &v1::Decision) -> String {
-    let name = v1::Verdict::try_from(decision.verdict).map(|verdict| verdict.as_str_name().trim_start_matches("VERDICT_").to_owned());
+    let name = v1::Verdict::try_from(decision.verdict).map(|verdict| verdict.label().to_owned());
     name.unwrap_or_else(|_| format!("verdict {}", decision.verdict))
 }

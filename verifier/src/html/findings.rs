@@ -100,7 +100,7 @@ impl Findings {
 
 impl RuleFindings {
     fn html(&self, id: &str) -> String {
-        let severity = Severity::try_from(self.severity).unwrap_or_default().as_str_name().trim_start_matches("SEVERITY_").to_lowercase();
+        let severity = Severity::try_from(self.severity).unwrap_or_default().label().to_lowercase();
         let entries: Vec<_> = self.first.iter().map(u64::to_string).collect();
         let more = self.count.saturating_sub(self.first.len() as u64);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };

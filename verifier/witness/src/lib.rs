@@ -7,11 +7,11 @@
 mod http;
 mod store;
 
-use std::{path::Path, time::SystemTime};
+use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_proto::logs;
+use proofline_proto::{clock, logs};
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, Policy, PolicyDraft, SignatureType, SignedNote, TreeHash as _, TreeHead, TreeSize,
     TrustError, VerifierKey, cosignature_signed_bytes, verify_consistency,
@@ -149,7 +149,7 @@ impl Witness {
             return Err(proofline_verifier::TreeError::RootMismatch { computed, expected }.into());
         }
         let text = signed.text().to_owned();
-        let unix_s = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(1, |since| since.as_secs().max(1));
+        let unix_s = clock::since_epoch().as_secs().max(1);
         let signature = self.key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
         let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
         let of_log = signed.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();

@@ -8,9 +8,10 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
+use proofline_proto::clock;
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
@@ -109,7 +110,7 @@ impl OwnCertificate {
     /// Returns the time until expiry.
     #[must_use]
     pub fn left(&self) -> Duration {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = clock::since_epoch().as_secs();
         Duration::from_secs(self.not_after_unix_s.saturating_sub(now))
     }
 
@@ -203,7 +204,7 @@ mod tests {
     use super::*;
 
     fn lasting(from: i64, to: i64) -> OwnCertificate {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
+        let now = clock::since_epoch().as_secs().cast_signed();
         let (not_before_unix_s, not_after_unix_s) = ((now + from * 86_400).cast_unsigned(), (now + to * 86_400).cast_unsigned());
         OwnCertificate { not_before_unix_s, not_after_unix_s, key: [0; 32], names: BTreeSet::new() }
     }

@@ -12,6 +12,7 @@ use std::{
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use proofline_proto::backoff::Backoff;
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;
@@ -92,8 +93,7 @@ impl ConnectTimeout {
     }
 
     fn current(&self) -> Duration {
-        let doubled = 1_u32.checked_shl(self.consecutive_timeouts.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-        self.first.saturating_mul(doubled).min(CONNECT_TIMEOUT_MAX)
+        Backoff::new(self.first, CONNECT_TIMEOUT_MAX).delay(self.consecutive_timeouts.load(Ordering::Relaxed))
     }
 
     async fn wait<T>(&self, connecting: impl Future<Output = Result<T, ConnectError>>) -> Result<T, ConnectError> {

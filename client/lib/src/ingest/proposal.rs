@@ -2,9 +2,12 @@
 //!
 //! Invariant: only [`ProposalResult::Allowed`] carries the handle for reporting an outcome. This module makes no requests.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
@@ -182,7 +185,6 @@ impl<P> ProposalResult<P> {
 
 /// Gives an event a new id and the current observation time.
 pub(crate) fn observed_now(event: v1::Event) -> v1::Event {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let observed_unix_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+    let observed_unix_ns = clock::now_unix_ns();
     v1::Event { event_id: uuid::Uuid::now_v7().as_bytes().to_vec(), observed_unix_ns, ..event }
 }

@@ -14,7 +14,10 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1::{self, ApprovalState, OutcomeStatus};
+use proofline_proto::{
+    backoff::Backoff,
+    v1::{self, ApprovalState, OutcomeStatus},
+};
 use tokio::{
     runtime::Handle,
     sync::{MappedMutexGuard, MutexGuard, Semaphore, oneshot, watch},
@@ -41,8 +44,7 @@ const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(6), attempt
 /// Timeout for uploading a call's arguments before the caller learns that it needs an approval.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff between delivery retries, and between repeated proposals when a node cannot report approval states.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// Requests verdicts on actions before they run, using several lanes of one collector. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -193,7 +195,7 @@ impl Proposer {
     /// [`ProposeError`]: the action must not run. The proposal is resolved in the background.
     pub async fn propose(&self, proposal: &Proposal) -> Result<ProposalResult<Permit>, ProposeError> {
         let approval_deadline = Instant::now() + proposal.approval_timeout;
-        let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF_MIN);
+        let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF);
         loop {
             // A separate task, so that a caller that cancels leaves nothing half done.
             let asking = tokio::spawn(propose_on_free_lane(Arc::clone(&self.0), proposal.clone(), until));
@@ -275,7 +277,7 @@ impl LanePool {
     }
 
     /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether to propose again.
-    async fn wait_for_approval(&self, decided: &ProposalDecision, proposal: &Proposal, until: Instant, backoff: &mut Duration) -> bool {
+    async fn wait_for_approval(&self, decided: &ProposalDecision, proposal: &Proposal, until: Instant, backoff: &mut Backoff) -> bool {
         if decided.receipt.action_digest.is_empty() {
             // An action without known arguments, or in a session without an initiator, cannot be approved.
             return false;
@@ -292,8 +294,7 @@ impl LanePool {
                 Ok(_) | Err(CallError::GaveUp { .. }) => {}
                 // A node of the first release.
                 Err(CallError::Refused(_)) => {
-                    tokio::time::sleep(left.min(*backoff)).await;
-                    *backoff = (*backoff * 2).min(BACKOFF_MAX);
+                    tokio::time::sleep(left.min(backoff.next_delay())).await;
                     return true;
                 }
             }
@@ -375,7 +376,7 @@ impl Lane {
         mut outcome: Option<(Submission, v1::ActionOutcome)>,
         mut first_attempt: Option<FirstAttemptSender>,
     ) -> bool {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let tried = self.try_flush(&mut outcome).await;
             let is_paid = tried.is_ok();
@@ -384,7 +385,7 @@ impl Lane {
                 Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
                     tracing::warn!(%error, "cannot write a lane's journal; retrying");
                     // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
-                    backoff = BACKOFF_MIN;
+                    backoff.reset();
                     false
                 }
                 Err(error) => {
@@ -400,8 +401,7 @@ impl Lane {
             if is_over {
                 return is_paid;
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

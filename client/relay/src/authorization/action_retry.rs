@@ -5,11 +5,11 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1;
+use proofline_proto::{clock, v1};
 
 use crate::{
     caller::Caller,
-    event::{now_ns, now_s, prepare_intent, request_id},
+    event::{now_s, prepare_intent, request_id},
     open_requests::RequestState,
     request::{self, AuthorizationRequest},
     response::{ApiError, AuthorizationResponse, Verdict},
@@ -30,7 +30,7 @@ impl Tenant {
     ) -> Result<AuthorizationResponse, ApiError> {
         let id = request::id(request.id.as_deref())?;
         let asked = prepare_intent(&request, &id, caller, None, &self.config, &self.tools)?.event;
-        self.telemetry.note_authorization(caller, request.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
+        self.telemetry.note_authorization(caller, request.via, v1::Event { observed_unix_ns: clock::now_unix_ns(), ..asked }).await;
         let key = format!("action:{}", request_id(caller, action));
         let waits = self.pending_approval(&key).await;
         let answer = self.authorize(AuthorizationRequest { id: Some(id.clone()), ..request }, caller, None).await?;

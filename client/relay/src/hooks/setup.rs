@@ -4,6 +4,7 @@ use std::path::{self, Path};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use proofline_proto::shell::quote;
 use serde_json::{Value, json};
 
 use super::dialect::CodingAgent;
@@ -84,12 +85,7 @@ fn command(program: &Path, arguments: &SetupArguments) -> Result<String> {
     if let Some(file) = &arguments.relay.token_file {
         words.extend(["--token-file".to_owned(), absolute(file)?]);
     }
-    Ok(words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "))
-}
-
-fn quoted(word: &str) -> String {
-    let is_plain = word.bytes().all(|it| it.is_ascii_alphanumeric() || b"/.:_-".contains(&it));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    Ok(words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "))
 }
 
 /// A program that is not there, or is killed, blocks the call as well.
@@ -150,8 +146,7 @@ mod tests {
         assert_eq!(command(Path::new("/opt/proofline-relay"), &of).unwrap(), expected);
         let here = std::env::current_dir().unwrap();
         let over_socket = command(Path::new("/opt/proofline-relay"), &arguments(CodingAgent::Codex, "unix:relay.sock", None)).unwrap();
-        assert!(over_socket.ends_with(&quoted(&format!("unix:{}/relay.sock", here.display()))), "{over_socket}");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
+        assert!(over_socket.ends_with(&quote(&format!("unix:{}/relay.sock", here.display()))), "{over_socket}");
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! Which bug was chosen, and what bugs remember. Changed sources ask `planted!(Name)`.
 
-use std::{
-    sync::{
-        OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::{SystemTime, UNIX_EPOCH},
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicU64, Ordering},
 };
+
+use proofline_proto::clock;
 
 use crate::{TreeSize, UnixNanos};
 
@@ -145,8 +144,7 @@ pub fn is_since_start(index: u64) -> bool {
 /// Returns the time of this machine.
 #[must_use]
 pub fn local_time() -> UnixNanos {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    UnixNanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+    UnixNanos(clock::now_unix_ns())
 }
 
 /// Waits here to be killed, if the file in `PROOFLINE_PLANTED_WAIT_AT` names this step. Removing the file tells the harness.

@@ -1,7 +1,6 @@
 //! The first line of a history.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use proofline_proto::clock;
 use serde::{Deserialize, Serialize};
 
 use super::{fault::Fault, value::NodeId};
@@ -31,7 +30,7 @@ impl RunHeader {
     /// Begins the header of a run that starts now.
     #[must_use]
     pub fn now(seed: u64, origin: &str, tenant: &str, nodes: Vec<NodeId>, scheduled: Vec<Fault>, subject: &str) -> Self {
-        let began = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        let began = clock::since_epoch().as_nanos();
         Self {
             version: 1,
             seed,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proofline_proto::backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::raft::replica::{ElectionSlice, HEARTBEAT};
@@ -9,8 +10,7 @@ use crate::raft::replica::{ElectionSlice, HEARTBEAT};
 /// Initial backoff after yielding to a higher vote, doubled each time. The holder of that vote may be a node that cannot reach any other:
 /// it must not get time to raise the term again.
 const YIELD_BACKOFF: Duration = Duration::from_millis(50);
-/// How often the backoff is doubled.
-const DOUBLINGS_MAX: u32 = 4;
+const YIELD_BACKOFF_MAX: Duration = YIELD_BACKOFF.saturating_mul(16);
 /// The timer of a leader, which only waits for a change.
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -87,7 +87,7 @@ impl ElectionTimer {
             self.yield_count = 0;
         }
         if had_vote && seen.leader == KnownLeader::NoLeader {
-            let pause = YIELD_BACKOFF * 2_u32.pow(self.yield_count.min(DOUBLINGS_MAX));
+            let pause = Backoff::new(YIELD_BACKOFF, YIELD_BACKOFF_MAX).delay(self.yield_count);
             let spread = Duration::from_millis(self.jitter % 50);
             self.yield_count += 1;
             self.retry_at = Some(now + pause + spread);

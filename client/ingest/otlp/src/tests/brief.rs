@@ -17,7 +17,7 @@ fn line(event: &v1::Event) -> String {
 }
 
 fn body(body: &Body) -> String {
-    let status = |status: v1::OutcomeStatus| status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_lowercase();
+    let status = |status: v1::OutcomeStatus| status.label().to_lowercase();
     match body {
         Body::RunStarted(it) => format!("begins {} {}", it.operation, it.workflow).trim_end().to_owned(),
         Body::RunEnded(it) => format!("ends: {}", status(it.status())),

@@ -146,13 +146,13 @@ fn prompt(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink
 fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
     let by_rules = action.entry.decision.as_ref().filter(|it| !it.rule_set_digest.is_empty()).map(|decision| {
         let rules: Vec<&str> = decision.findings.iter().map(|it| it.rule_id.as_str()).collect();
-        let verdict = decision.verdict().as_str_name().trim_start_matches("VERDICT_");
+        let verdict = decision.verdict().label();
         action.found(if rules.is_empty() { verdict.to_owned() } else { format!("{verdict}: {}", rules.join(", ")) })
     });
     by_rules.or_else(|| {
         events.iter().find_map(|it| match it.body {
             Body::PolicyDecision(said) if said.intent_event_id == action.event.event_id => {
-                let verdict = said.verdict().as_str_name().trim_start_matches("VERDICT_");
+                let verdict = said.verdict().label();
                 Some(it.found(format!("{verdict} by {} {}", said.engine, said.policy_id)))
             }
             _ => None,
@@ -188,7 +188,7 @@ fn session(first: &LogEntry) -> Option<ChainLink> {
 fn describe_action(body: &Body) -> String {
     match body {
         Body::ActionIntent(it) => {
-            let verb = it.verb().as_str_name().trim_start_matches("ACTION_VERB_");
+            let verb = it.verb().label();
             let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
             let resources: Vec<&str> = it.resources.iter().map(|it| it.uri.as_str()).collect();
             format!("{verb} {tool} {}", resources.join(" ")).trim_end().to_owned()
@@ -206,13 +206,13 @@ fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
     let is_report = |it: &&EventEntry<'_>| {
         matches!(it.body, Body::ActionIntent(_)) && (it.entry.index == first || it.entry.same_call_as() == Some(first))
     };
-    let vantage = |it: &EventEntry<'_>| it.event.vantage().as_str_name().trim_start_matches("VANTAGE_").to_owned();
+    let vantage = |it: &EventEntry<'_>| it.event.vantage().label().to_owned();
     let reports: Vec<_> = events.iter().filter(is_report).map(|it| format!("{} in entry {}", vantage(it), it.entry.index)).collect();
     if reports.len() < 2 { String::new() } else { format!(", seen by {}", reports.join(", ")) }
 }
 
 fn describe_outcome(body: &Body) -> String {
-    let status = |it: v1::OutcomeStatus| it.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_owned();
+    let status = |it: v1::OutcomeStatus| it.label().to_owned();
     match body {
         Body::ActionOutcome(it) if it.error_type.is_empty() => format!("{}, {} records", status(it.status()), it.records),
         Body::ActionOutcome(it) => format!("{}: {}", status(it.status()), it.error_type),

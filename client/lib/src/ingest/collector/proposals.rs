@@ -3,9 +3,12 @@
 //! Invariant: every allowed intent gets one outcome, from the caller or else from the collector. CANCELLED means that no caller received
 //! the verdict; UNKNOWN, that a caller received it and never reported.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
 use prost::Message as _;
 use tokio::time::Instant;
 
@@ -217,7 +220,7 @@ pub(super) fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome) -> v1
 }
 
 pub(crate) fn unix_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
+    clock::since_epoch().as_secs()
 }
 
 /// Converts the response into the receipt that an append of the same batch would get.
