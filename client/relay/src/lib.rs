@@ -18,6 +18,7 @@ mod email_redaction;
 mod event;
 mod fault;
 mod forwarder;
+mod grpc;
 mod health;
 mod hooks;
 mod identity;

@@ -2,8 +2,6 @@
 //!
 //! Only retryable errors get a status on which exporters retry. Of metrics, only the sender is recorded.
 
-pub(crate) mod grpc;
-
 use std::{io::Read as _, sync::Arc};
 
 use axum::{
@@ -11,7 +9,7 @@ use axum::{
     body::{Body, Bytes},
     extract::{Path, State},
     http::{HeaderMap, HeaderValue, Response, StatusCode, header},
-    routing::post,
+    routing::{MethodRouter, post},
 };
 use flate2::read::MultiGzDecoder;
 use prost::Message;
@@ -20,14 +18,13 @@ use serde_json::json;
 use crate::{
     Relay,
     caller::RequestOrigin,
+    grpc::{self, GrpcCall, MESSAGE_BYTES_MAX},
     response::{ApiError, ErrorCode},
     telemetry::{OtlpEncoding, RejectedRecords},
 };
 
 pub(crate) const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
-/// What a message may have once it is unpacked.
-const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 const RETRY_AFTER_S: &str = "5";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +92,16 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
         .route("/v1/traces", by_header(OtlpSignal::Traces))
         .route("/v1/logs", by_header(OtlpSignal::Logs))
         .route("/v1/metrics", by_header(OtlpSignal::Metrics))
-        .merge(grpc::routes())
+        .route("/opentelemetry.proto.collector.trace.v1.TraceService/Export", by_grpc(OtlpSignal::Traces))
+        .route("/opentelemetry.proto.collector.logs.v1.LogsService/Export", by_grpc(OtlpSignal::Logs))
+        .route("/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", by_grpc(OtlpSignal::Metrics))
+}
+
+fn by_grpc(signal: OtlpSignal) -> MethodRouter<Arc<Relay>> {
+    grpc::unary(move |call: GrpcCall| async move {
+        let authorization = call.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        ingest(&call.relay, signal, authorization, call.origin, OtlpEncoding::Protobuf, call.message).await.map(export_response)
+    })
 }
 
 async fn by_path(
@@ -158,9 +164,9 @@ async fn ingest(
 
 fn decompress(body: &[u8]) -> Result<Bytes, ApiError> {
     let mut message = Vec::new();
-    let read = MultiGzDecoder::new(body).take(MESSAGE_BYTES_MAX + 1).read_to_end(&mut message);
+    let read = MultiGzDecoder::new(body).take(MESSAGE_BYTES_MAX as u64 + 1).read_to_end(&mut message);
     read.map_err(|error| ApiError::invalid("body", format!("the body is not gzip: {error}")))?;
-    if message.len() as u64 > MESSAGE_BYTES_MAX {
+    if message.len() > MESSAGE_BYTES_MAX {
         return Err(ApiError::new(ErrorCode::TooLarge, format!("the message is longer than {MESSAGE_BYTES_MAX} bytes")));
     }
     Ok(message.into())
@@ -181,8 +187,10 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
         _ => StatusCode::BAD_REQUEST,
     };
     let said = match form {
-        OtlpEncoding::Json => json!({ "code": grpc::code(problem.error), "message": problem.message }).to_string().into_bytes(),
-        OtlpEncoding::Protobuf => RpcStatus { code: grpc::code(problem.error), message: problem.message.clone() }.encode_to_vec(),
+        OtlpEncoding::Json => json!({ "code": i32::from(grpc::code(problem.error)), "message": problem.message }).to_string().into_bytes(),
+        OtlpEncoding::Protobuf => {
+            RpcStatus { code: i32::from(grpc::code(problem.error)), message: problem.message.clone() }.encode_to_vec()
+        }
     };
     let mut response = response(status, form, said);
     if status == StatusCode::SERVICE_UNAVAILABLE {

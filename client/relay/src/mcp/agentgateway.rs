@@ -8,13 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use axum::{
-    Extension, Router,
-    body::{Body, Bytes},
-    extract::State,
-    http::{HeaderMap, Response},
-    routing::post,
-};
+use axum::{Router, body::Bytes, http::HeaderMap};
 use prost::Message;
 use serde_json::Value;
 
@@ -26,7 +20,7 @@ use super::{
 use crate::{
     Relay,
     caller::RequestOrigin,
-    otlp::grpc::{message, refusal, reply},
+    grpc::{self, GrpcCall},
     response::ApiError,
 };
 
@@ -125,37 +119,15 @@ impl CheckResult {
 }
 
 pub(super) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route(CHECK_REQUEST, post(check_request)).route(CHECK_RESPONSE, post(check_response))
-}
-
-async fn check_request(
-    State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<RequestOrigin>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Response<Body> {
-    grpc_response(before(&relay, origin, &headers, &body).await)
-}
-
-async fn check_response(
-    State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<RequestOrigin>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Response<Body> {
-    grpc_response(after(&relay, origin, &headers, &body).await)
-}
-
-fn grpc_response(checked: Result<CheckResult, ApiError>) -> Response<Body> {
-    checked.map_or_else(|problem| refusal(&problem), |checked| reply(&checked.encode_to_vec()))
+    Router::new().route(CHECK_REQUEST, grpc::unary(check_request)).route(CHECK_RESPONSE, grpc::unary(check_response))
 }
 
 /// Decides a call before the gateway makes it. Everything else passes.
-async fn before(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body: &Bytes) -> Result<CheckResult, ApiError> {
-    let asked: McpRequest = decoded(body)?;
+async fn check_request(GrpcCall { relay, origin, headers, message }: GrpcCall) -> Result<CheckResult, ApiError> {
+    let asked: McpRequest = decoded(message)?;
     let said = asked.headers.into_iter().filter_map(|it| Some((it.key, String::from_utf8(it.value).ok()?)));
     let said = said.chain(texts(asked.metadata_context)).collect();
-    let by = identify_client(relay, origin, headers, &asked.service_names, &said)?;
+    let by = identify_client(&relay, origin, &headers, &asked.service_names, &said)?;
     if asked.method != CALL {
         return Ok(CheckResult::pass());
     }
@@ -171,10 +143,10 @@ async fn before(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body:
 }
 
 /// Records the outcome of a call, or a server's identity and tools. Never blocks the response.
-async fn after(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body: &Bytes) -> Result<CheckResult, ApiError> {
-    let told: McpResponse = decoded(body)?;
+async fn check_response(GrpcCall { relay, origin, headers, message }: GrpcCall) -> Result<CheckResult, ApiError> {
+    let told: McpResponse = decoded(message)?;
     let said = texts(told.metadata_context).collect();
-    let by = identify_client(relay, origin, headers, &told.service_names, &said)?;
+    let by = identify_client(&relay, origin, &headers, &told.service_names, &said)?;
     let result: Value = serde_json::from_slice(&told.mcp_response).map_err(|error| ApiError::invalid("mcp_response", error.to_string()))?;
     if told.method == CALL {
         if let Some(question) = said.get(REQUEST_ID_HEADER)
@@ -189,8 +161,8 @@ async fn after(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body: 
     Ok(CheckResult::pass())
 }
 
-fn decoded<T: Message + Default>(body: &Bytes) -> Result<T, ApiError> {
-    T::decode(message(body)?).map_err(|error| ApiError::invalid("body", error.to_string()))
+fn decoded<T: Message + Default>(message: Bytes) -> Result<T, ApiError> {
+    T::decode(message).map_err(|error| ApiError::invalid("body", error.to_string()))
 }
 
 fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
