@@ -19,7 +19,7 @@ use thiserror::Error;
 
 use crate::{
     metrics::Metrics,
-    net::http_client::{HttpClient, HttpError, HttpRequest, HttpResponse},
+    net::http_client::{Connections, HttpClient, HttpError, HttpRequest, HttpResponse},
     outlets::PlaintextPolicy,
     storage::{signed_tree::SignedTree, state::StateDb},
 };
@@ -164,7 +164,7 @@ impl Witnesses {
     /// When there are witnesses and no roots to check their certificates with.
     pub fn new(witnesses: Vec<Witness>, metrics: Arc<Metrics>) -> Result<Self, String> {
         let known = || WitnessState { size: TreeSize(0), failures: 0, backoff_until: Instant::now() };
-        let post = if witnesses.is_empty() { None } else { Some(HttpClient::new(None, REQUEST_TIMEOUT)?.with_keep_alive()) };
+        let post = if witnesses.is_empty() { None } else { Some(HttpClient::new(None, REQUEST_TIMEOUT, Connections::KeepAlive)?) };
         for witness in &witnesses {
             metrics.witnesses.expect(&witness.key.name().to_string());
         }

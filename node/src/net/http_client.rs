@@ -1,37 +1,22 @@
-//! A small HTTP client: requests have a timeout, redirects are not followed, and response sizes are limited.
+//! The HTTP client for outlets and witnesses: requests have a timeout, use no proxy and follow no redirect, and responses have a size limit.
 
-use std::{
-    collections::HashMap,
-    io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::{error::Error as _, io, iter, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Method, Request, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use proofline_ledger::{Endpoint, Scheme};
+use http::{Method, header};
+use http_body_util::{BodyExt as _, Limited};
+use proofline_ledger::Endpoint;
+use reqwest::{Client, Url, redirect};
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::ring::default_provider,
     version::{TLS12, TLS13},
 };
-use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use thiserror::Error;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, lookup_host},
-};
-use tokio_rustls::TlsConnector;
-use tokio_util::task::AbortOnDropHandle;
 
-/// Size limit of a response body.
+/// Size limit of a response body. hyper limits the headers, to about 400 KiB.
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
-/// Size limit of a response's headers.
-const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Caps `Retry-After`, so that a receiver cannot stop deliveries indefinitely.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// After a minute, a firewall may have silently dropped an idle connection.
@@ -49,16 +34,17 @@ pub(crate) struct HttpRequest {
 /// Sends HTTP requests.
 #[derive(Clone)]
 pub(crate) struct HttpClient {
-    tls: Arc<ClientConfig>,
+    client: Client,
     timeout: Duration,
-    /// One open connection per endpoint; `None` if each request opens its own.
-    pool: Option<Arc<Mutex<HashMap<String, PooledConnection>>>>,
+    connections: Connections,
 }
 
-struct PooledConnection {
-    sender: http1::SendRequest<Full<Bytes>>,
-    used: Instant,
-    _driver: AbortOnDropHandle<hyper::Result<()>>,
+/// What becomes of a connection after its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Connections {
+    Close,
+    /// One stays open for each host. A request may then arrive twice: it is retried once if its connection breaks.
+    KeepAlive,
 }
 
 /// An HTTP response.
@@ -76,13 +62,13 @@ pub(crate) enum HttpError {
     #[error("no answer within {0:?}")]
     Timeout(Duration),
     #[error("cannot connect: {0}")]
-    Connect(io::Error),
+    Connect(String),
     #[error("TLS failed: {0}")]
-    Tls(io::Error),
+    Tls(String),
     #[error("HTTP failed: {0}")]
-    Http(#[from] hyper::Error),
+    Http(String),
     #[error("the endpoint or a header is not valid: {0}")]
-    Request(#[from] http::Error),
+    Request(String),
     #[error("the endpoint is not a valid URL")]
     Endpoint,
 }
@@ -100,26 +86,50 @@ impl HttpError {
     }
 }
 
+impl From<reqwest::Error> for HttpError {
+    /// Keeps only the causes: reqwest's own message has the URL, which may contain a secret.
+    fn from(error: reqwest::Error) -> Self {
+        let causes: Vec<_> = iter::successors(error.source(), |&cause| cause.source()).collect();
+        let message = causes.last().map_or_else(|| "no cause is known".to_owned(), ToString::to_string);
+        // Below the client's own error, a failed handshake is an I/O error. DNS and TCP failures have the connector's private type.
+        match causes.get(1) {
+            _ if error.is_builder() => Self::Request(message),
+            Some(cause) if error.is_connect() && cause.is::<io::Error>() => Self::Tls(message),
+            _ if error.is_connect() => Self::Connect(message),
+            _ => Self::Http(message),
+        }
+    }
+}
+
 impl HttpClient {
     /// Trusts the roots of a file, or the system's.
-    pub(crate) fn new(trusted: Option<&Path>, timeout: Duration) -> Result<Self, String> {
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    pub(crate) fn new(trusted: Option<&Path>, timeout: Duration, connections: Connections) -> Result<Self, String> {
+        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots(trusted)?)
             .with_no_client_auth();
-        Ok(Self { tls: Arc::new(config), timeout, pool: None })
-    }
-
-    /// Enables keep-alive. A request may then arrive twice: if a pooled connection breaks, it is retried on a new one.
-    pub(crate) fn with_keep_alive(self) -> Self {
-        Self { pool: Some(Arc::default()), ..self }
+        let client = Client::builder()
+            .tls_backend_preconfigured(tls)
+            .http1_only()
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .user_agent(USER_AGENT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(usize::from(connections == Connections::KeepAlive));
+        Ok(Self { client: client.build().map_err(|error| error.to_string())?, timeout, connections })
     }
 
     /// Sends one request. `reads` selects the status codes whose response body is read.
-    pub(crate) async fn send(&self, message: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
-        let sent = tokio::time::timeout(self.timeout, self.connect_and_send(message, reads)).await;
-        sent.unwrap_or(Err(HttpError::Timeout(self.timeout)))
+    pub(crate) async fn send(&self, request: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
+        let url = Endpoint::parse(&request.endpoint).and_then(|_| Url::parse(&request.endpoint).ok()).ok_or(HttpError::Endpoint)?;
+        let attempts = async {
+            match self.attempt(&url, request, reads).await {
+                Err(HttpError::Http(_)) if self.connections == Connections::KeepAlive => self.attempt(&url, request, reads).await,
+                result => result,
+            }
+        };
+        tokio::time::timeout(self.timeout, attempts).await.unwrap_or(Err(HttpError::Timeout(self.timeout)))
     }
 
     /// Fetches a short document.
@@ -127,72 +137,19 @@ impl HttpClient {
         self.send(&HttpRequest { endpoint, headers: Vec::new(), body: String::new() }, |_| true).await
     }
 
-    async fn connect_and_send(&self, message: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
-        let to = Endpoint::parse(&message.endpoint).ok_or(HttpError::Endpoint)?;
-        let kept = || self.pool.as_ref().map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut open = kept().and_then(|mut kept| kept.remove(&message.endpoint)).filter(|it| it.used.elapsed() < IDLE_TIMEOUT);
-        loop {
-            let (mut connection, is_new) = match open.take() {
-                Some(connection) => (connection, false),
-                None => (self.connect(&to).await?, true),
-            };
-            match exchange(&mut connection, &to, message, reads).await {
-                Ok(answer) => {
-                    if let Some(mut kept) = kept() {
-                        kept.insert(message.endpoint.clone(), connection);
-                    }
-                    return Ok(answer);
-                }
-                Err(error) if is_new => return Err(error),
-                Err(_) => (),
-            }
-        }
-    }
-
-    async fn connect(&self, to: &Endpoint<'_>) -> Result<PooledConnection, HttpError> {
-        let addresses = lookup_host((to.host, to.port)).await.map_err(HttpError::Connect)?;
-        let stream = TcpStream::connect(addresses.collect::<Vec<_>>().as_slice()).await.map_err(HttpError::Connect)?;
-        stream.set_nodelay(true).map_err(HttpError::Connect)?;
-        match to.scheme {
-            Scheme::HttpLoopback => handshake(stream).await,
-            Scheme::Https => {
-                let name = ServerName::try_from(to.host.to_owned()).map_err(|_| HttpError::Endpoint)?;
-                let connector = TlsConnector::from(Arc::clone(&self.tls));
-                handshake(connector.connect(name, stream).await.map_err(HttpError::Tls)?).await
-            }
-        }
+    async fn attempt(&self, url: &Url, request: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
+        let builder = self.client.request(if request.body.is_empty() { Method::GET } else { Method::POST }, url.clone());
+        let builder = request.headers.iter().fold(builder, |builder, (name, value)| builder.header(*name, value));
+        let response = builder.body(request.body.clone()).send().await?;
+        let status = response.status().as_u16();
+        let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
+        let body = if reads(status) { read(response).await } else { None };
+        Ok(HttpResponse { status, retry_after, body })
     }
 }
 
-async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<PooledConnection, HttpError> {
-    let (sender, driver) = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
-    Ok(PooledConnection { sender, used: Instant::now(), _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
-}
-
-async fn exchange(
-    over: &mut PooledConnection,
-    to: &Endpoint<'_>,
-    message: &HttpRequest,
-    reads: fn(u16) -> bool,
-) -> Result<HttpResponse, HttpError> {
-    let path = if to.path.starts_with('/') { to.path.to_owned() } else { format!("/{}", to.path) };
-    let mut request = Request::builder().method(if message.body.is_empty() { Method::GET } else { Method::POST }).uri(path);
-    request = request.header(header::HOST, to.authority).header(header::USER_AGENT, USER_AGENT);
-    for (name, value) in &message.headers {
-        request = request.header(*name, value);
-    }
-    let request = request.body(Full::new(Bytes::from(message.body.clone())))?;
-    over.sender.ready().await?;
-    let response = over.sender.send_request(request).await?;
-    let status = response.status().as_u16();
-    let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
-    let body = if reads(status) { read(response.into_body()).await } else { None };
-    over.used = Instant::now();
-    Ok(HttpResponse { status, retry_after, body })
-}
-
-async fn read(body: hyper::body::Incoming) -> Option<Bytes> {
-    Some(Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok()?.to_bytes())
+async fn read(response: reqwest::Response) -> Option<Bytes> {
+    Some(Limited::new(reqwest::Body::from(response), RESPONSE_BYTES_MAX).collect().await.ok()?.to_bytes())
 }
 
 /// Reads seconds or a date.
@@ -224,7 +181,64 @@ mod tests {
 
     use axum::extract::ConnectInfo;
 
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
     use super::*;
+
+    /// Returns the address of a server that responds to anything with these bytes.
+    async fn server(response: String) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                drop(stream.read(&mut [0; 4_096]).await);
+                drop(stream.write_all(response.as_bytes()).await);
+            }
+        });
+        address
+    }
+
+    async fn get(endpoint: String) -> Result<HttpResponse, HttpError> {
+        HttpClient::new(None, Duration::from_secs(30), Connections::Close).unwrap().get(endpoint).await
+    }
+
+    #[tokio::test]
+    async fn each_failure_has_its_recorded_code_and_no_message_has_the_url() {
+        let (garbage, hangs_up) = (server("garbage\r\n\r\n".to_owned()).await, server(String::new()).await);
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        for (endpoint, code) in [
+            (format!("https://{}/secret", not_listening.local_addr().unwrap()), "unreachable"),
+            (format!("https://{garbage}/secret"), "tls"),
+            (format!("https://{hangs_up}/secret"), "tls"),
+            (format!("http://{garbage}/secret"), "http"),
+            (format!("http://{hangs_up}/secret"), "http"),
+            (format!("http://secret@{garbage}/"), "endpoint"),
+        ] {
+            let error = get(endpoint.clone()).await.unwrap_err();
+            assert_eq!(error.code(), code, "{endpoint}: {error}");
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_never_responds_costs_the_timeout() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = HttpClient::new(None, Duration::from_millis(50), Connections::KeepAlive).unwrap();
+        assert_eq!(client.get(format!("http://{}/", silent.local_addr().unwrap())).await.unwrap_err().code(), "timeout");
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_not_followed_and_a_long_body_is_dropped() {
+        for (bytes, is_read) in [(RESPONSE_BYTES_MAX, true), (RESPONSE_BYTES_MAX + 1, false)] {
+            let response = format!("HTTP/1.1 307 Moved\r\nLocation: /other\r\nContent-Length: {bytes}\r\n\r\n{}", "x".repeat(bytes));
+            let response = get(format!("http://{}/", server(response).await)).await.unwrap();
+            assert_eq!((response.status, response.body.is_some()), (307, is_read));
+        }
+    }
 
     #[test]
     fn retry_after_is_seconds_or_a_date_and_not_for_ever() {
@@ -244,7 +258,7 @@ mod tests {
         let routes = axum::Router::new().fallback(port).into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(axum::serve(socket, routes).into_future());
 
-        let post = HttpClient::new(None, Duration::from_secs(30)).unwrap().with_keep_alive();
+        let post = HttpClient::new(None, Duration::from_secs(30), Connections::KeepAlive).unwrap();
         let mut ports = Vec::new();
         for body in ["keep-alive", "close", "keep-alive", "keep-alive"] {
             let message = HttpRequest { endpoint: endpoint.clone(), headers: Vec::new(), body: body.to_owned() };

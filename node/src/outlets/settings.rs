@@ -4,7 +4,7 @@ use proofline_ledger::{Endpoint, Scheme};
 use proofline_proto::v1::{Outlet, outlet::Kind};
 
 use super::keys::KeyDirectory;
-use crate::net::http_client::HttpClient;
+use crate::net::http_client::{Connections, HttpClient};
 
 /// Whether an endpoint on this machine may be reached without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct OutletSettings {
 
 impl OutletSettings {
     pub(super) fn post(&self) -> Result<HttpClient, String> {
-        HttpClient::new(self.roots.as_deref(), self.timeout)
+        HttpClient::new(self.roots.as_deref(), self.timeout, Connections::Close)
     }
 
     pub(super) fn keys(&self) -> Result<KeyDirectory<'_>, String> {
