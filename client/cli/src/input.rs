@@ -3,6 +3,7 @@
 
 mod documents;
 mod files;
+mod values;
 
 use std::{
     fmt,
@@ -14,8 +15,8 @@ use anyhow::Result;
 use proofline_traces::InputPosition;
 use tokio::sync::mpsc;
 
-pub(crate) use self::documents::DocumentContent;
 use self::documents::Documents;
+pub(crate) use self::{documents::DocumentContent, values::JsonValues};
 
 /// Documents that are read ahead. They may be long.
 const READ_AHEAD: usize = 4;

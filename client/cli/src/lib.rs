@@ -9,7 +9,6 @@ mod exit;
 mod file_name;
 mod identity;
 mod input;
-mod json_values;
 mod lane;
 mod ocsf;
 mod otlp;

@@ -33,7 +33,7 @@ pub(super) enum Documents {
 impl Documents {
     pub(super) fn of(contents: FileContents) -> Self {
         match contents {
-            FileContents::Text(input) => Self::Texts(JsonSplitter::new(input)),
+            FileContents::Text(input) => Self::Texts(JsonSplitter::new(input, DOCUMENT_BYTES_MAX)),
             FileContents::Message(input) => Self::Message(Some(input)),
             FileContents::Messages(input) => Self::Messages { input, number: 0 },
         }
@@ -85,15 +85,24 @@ fn of_bytes(bytes: Vec<u8>) -> Result<DocumentContent> {
 /// JSON objects in a text. Lists around them, commas between them and empty lines do not matter.
 pub(super) struct JsonSplitter<R> {
     input: R,
+    /// Size limit of an object.
+    bytes_max: usize,
     line: Vec<u8>,
     /// Offset in the current line.
     at: usize,
     number: u64,
+    /// Whether the rest of a broken document is still to be skipped. That waits for input, so its error is returned first.
+    must_skip: bool,
 }
 
 impl<R: BufRead> JsonSplitter<R> {
-    pub(super) fn new(input: R) -> Self {
-        Self { input, line: Vec::new(), at: 0, number: 0 }
+    pub(super) fn new(input: R, bytes_max: usize) -> Self {
+        Self { input, bytes_max, line: Vec::new(), at: 0, number: 0, must_skip: false }
+    }
+
+    /// Returns the number of the line that was read last.
+    pub(super) fn line_number(&self) -> u64 {
+        self.number
     }
 
     fn next_line(&mut self) -> Result<bool> {
@@ -108,7 +117,10 @@ impl<R: BufRead> JsonSplitter<R> {
         self.line.get(self.at..).unwrap_or_default()
     }
 
-    fn next(&mut self) -> Result<Option<Document>> {
+    pub(super) fn next(&mut self) -> Result<Option<Document>> {
+        if std::mem::take(&mut self.must_skip) {
+            self.skip()?;
+        }
         loop {
             let between = |byte: &u8| byte.is_ascii_whitespace() || b",[]\x1e".contains(byte);
             self.at += self.rest().iter().take_while(|byte| between(byte)).count();
@@ -117,7 +129,7 @@ impl<R: BufRead> JsonSplitter<R> {
                 Some(_) => {
                     let begins: String = String::from_utf8_lossy(self.rest()).trim_end().chars().take(40).collect();
                     let line = self.number;
-                    self.skip()?;
+                    self.must_skip = true;
                     return Ok(Some(Document { line, content: Err(anyhow!("it is no JSON object: {begins:?}")) }));
                 }
                 None if self.next_line()? => (),
@@ -146,14 +158,12 @@ impl<R: BufRead> JsonSplitter<R> {
             let is_cut = scan.is_in_text;
             let has_next = self.next_line()?;
             let broken = match () {
-                () if object.len() > DOCUMENT_BYTES_MAX => "it has no end",
+                () if object.len() > self.bytes_max => "it has no end",
                 () if !has_next => "it ends in the middle",
                 () if is_cut || self.begins_another(&object) => "its line ends in the middle",
                 () => continue,
             };
-            if has_next && self.line.first() != Some(&b'{') {
-                self.skip()?;
-            }
+            self.must_skip = has_next && self.line.first() != Some(&b'{');
             return Ok(Document { line, content: Err(anyhow!("{broken}")) });
         }
     }
@@ -207,7 +217,7 @@ mod tests {
     use super::{DocumentContent, JsonSplitter};
 
     fn read(text: &str) -> Vec<(u64, Result<String, String>)> {
-        let mut texts = JsonSplitter::new(text.as_bytes());
+        let mut texts = JsonSplitter::new(text.as_bytes(), 1_000);
         let mut read = Vec::new();
         while let Some(document) = texts.next().unwrap() {
             let content = document.content.map(|content| match content {

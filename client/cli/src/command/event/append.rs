@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader},
+    io::{self, Read},
     path::{Path, PathBuf},
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -24,7 +24,7 @@ use super::summary::AppendSummary;
 use crate::{
     arguments::{LaneArguments, VantageName},
     exit::Exit,
-    json_values::JsonValues,
+    input::JsonValues,
     lane::warn_of_loss,
     output::{CommandOutput, table},
 };
@@ -106,13 +106,13 @@ fn is_standard_input(path: &Path) -> bool {
 /// Hex doubles bytes, and formatters indent.
 const TEXT_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
 
-fn events(path: &Path) -> Result<JsonValues<Box<dyn BufRead>>> {
-    let reader: Box<dyn BufRead> = if is_standard_input(path) {
-        Box::new(BufReader::new(io::stdin()))
+fn events(path: &Path) -> Result<JsonValues<Box<dyn Read>>> {
+    let input: Box<dyn Read> = if is_standard_input(path) {
+        Box::new(io::stdin())
     } else {
-        Box::new(BufReader::new(File::open(path).with_context(|| path.display().to_string())?))
+        Box::new(File::open(path).with_context(|| path.display().to_string())?)
     };
-    Ok(JsonValues::new(reader, TEXT_BYTES_MAX))
+    Ok(JsonValues::new(input, TEXT_BYTES_MAX))
 }
 
 /// The ledger would record a rejection without saying what is wrong.
