@@ -217,12 +217,12 @@ fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
 }
 
 fn outcome(status: v1::OutcomeStatus, error: &str) -> String {
-    let status = status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase();
+    let status = status.label().to_ascii_lowercase();
     if error.is_empty() { status } else { format!("{status}: {error}") }
 }
 
 fn verb(verb: v1::ActionVerb) -> String {
-    verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase().replace('_', " ")
+    verb.label().to_ascii_lowercase().replace('_', " ")
 }
 
 /// Names the first record, how many more there are, and the money. Events do not say in which currency that is.

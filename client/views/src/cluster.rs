@@ -114,7 +114,7 @@ fn count(size: u64) -> String {
 pub fn row(node: &v1::NodeStatus) -> [String; 9] {
     let answers = node.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
-    let role = node.role().as_str_name().trim_start_matches("NODE_ROLE_").to_ascii_lowercase();
+    let role = node.role().label().to_ascii_lowercase();
     [
         node.name.clone(),
         known(role),

@@ -37,7 +37,7 @@ pub(crate) fn body_detail(body: &Body) -> String {
         Body::InheritedCollector(it) => it.collector_id.clone(),
         Body::Command(command) => command_detail(command),
         Body::Rejection(it) => {
-            let reason = it.reason().as_str_name().trim_start_matches("REJECTION_REASON_");
+            let reason = it.reason().label();
             let session = if it.session_id.is_empty() { String::new() } else { format!(" for session {}", it.session_id) };
             format!("{reason} from {}{session}", lane(it.at.as_ref()))
         }
@@ -50,7 +50,7 @@ pub(crate) fn body_detail(body: &Body) -> String {
         Body::OutletDelivery(it) => delivery(it),
         Body::StateCommitment(it) => format!("of {} entries", logs::within(it.size)),
         Body::ErasureDeferred(it) => format!("hold {}: {}", it.hold_id, it.command.as_ref().map_or_else(String::new, command_detail)),
-        Body::AccessRecorded(it) => format!("{} by {}", it.kind().as_str_name().trim_start_matches("ACCESS_KIND_"), it.reader),
+        Body::AccessRecorded(it) => format!("{} by {}", it.kind().label(), it.reader),
     }
 }
 
@@ -72,12 +72,12 @@ pub fn delivery(delivery: &v1::OutletDelivery) -> String {
 }
 
 pub fn delivery_result(result: v1::DeliveryResult) -> String {
-    result.as_str_name().trim_start_matches("DELIVERY_RESULT_").to_owned()
+    result.label().to_owned()
 }
 
 /// Describes a containment change in one line.
 pub fn containment(containment: &v1::Containment) -> String {
-    let change = containment.change().as_str_name().trim_start_matches("CONTAINMENT_CHANGE_").to_ascii_lowercase();
+    let change = containment.change().label().to_ascii_lowercase();
     let targets: Vec<_> = containment.targets.iter().map(target).collect();
     format!(
         "containment {} {change}: {} {} ({})",
@@ -89,11 +89,11 @@ pub fn containment(containment: &v1::Containment) -> String {
 }
 
 pub fn containment_action(action: v1::ContainmentAction) -> String {
-    action.as_str_name().trim_start_matches("CONTAINMENT_ACTION_").to_owned()
+    action.label().to_owned()
 }
 
 pub fn target(target: &v1::Target) -> String {
-    let kind = target.kind().as_str_name().trim_start_matches("TARGET_KIND_").to_ascii_lowercase().replace('_', " ");
+    let kind = target.kind().label().to_ascii_lowercase().replace('_', " ");
     if target.id.is_empty() { format!("{kind} {}", target.tenant_id) } else { format!("{kind} {}/{}", target.tenant_id, target.id) }
 }
 
@@ -119,13 +119,13 @@ fn outlet(outlet: &v1::Outlet) -> String {
     let approvals = if outlet.approvals { ", approvals too" } else { "" };
     let findings = match outlet.findings_from() {
         v1::Severity::Unspecified => String::new(),
-        from => format!(", findings from {} too", from.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase()),
+        from => format!(", findings from {} too", from.label().to_ascii_lowercase()),
     };
     format!("register outlet {} of {}: {what}{escalates}{only}{approvals}{findings}", outlet.outlet_id, outlet.tenant_id)
 }
 
 pub fn incident_stage(stage: v1::IncidentStage) -> String {
-    stage.as_str_name().trim_start_matches("INCIDENT_STAGE_").to_ascii_lowercase().replace('_', " ")
+    stage.label().to_ascii_lowercase().replace('_', " ")
 }
 
 fn taking_in(containments: &[u64]) -> String {
@@ -161,7 +161,7 @@ pub fn action_detail(action: &Action) -> String {
             format!("{how} definition {} of tool {tool}: {}", hex::encode(&it.definition_sha256), it.reason)
         }
         Action::ChangeAgentState(it) => {
-            let state = it.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase();
+            let state = it.state().label().to_ascii_lowercase();
             format!("agent {} becomes {state}: {}", it.agent_id, it.reason)
         }
         Action::OpenIncident(it) => format!("open incident {}{}: {}", it.incident_id, taking_in(&it.containment_ids), it.title),

@@ -39,7 +39,7 @@ pub fn row(status: &v1::OutletStatus) -> [String; 7] {
         outlet.tenant_id,
         kind.to_owned(),
         endpoint,
-        status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
+        status.state().label().to_ascii_lowercase(),
         status.pending.to_string(),
         status
             .last

@@ -105,7 +105,7 @@ impl From<&Rule> for RuleSummary {
             id: rule.id.clone(),
             containment: rule.consequence.name(),
             on_error: rule.on_error.name(),
-            severity: rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+            severity: rule.severity.label().to_ascii_lowercase(),
             mode: if rule.mode == Mode::Observe { RuleMode::Observe } else { RuleMode::Enforce },
             asi: rule.asi.clone(),
             description: rule.description.clone(),

@@ -183,7 +183,7 @@ pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection
 fn row(agent: &Agent) -> [String; 7] {
     [
         agent.agent_id.clone(),
-        agent.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase(),
+        agent.state().label().to_ascii_lowercase(),
         agent.first_event().map_or_else(String::new, |first| describe::time(first.unix_ns)),
         agent.business_owner.clone(),
         agent.technical_owner.clone(),

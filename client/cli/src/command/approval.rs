@@ -1,10 +1,13 @@
 //! `proofline approval`
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    clock,
+    v1::{self, command::Action},
+};
 use proofline_views::{
     self as views, Connection, Listing,
     approval::{Approval, ApprovalState, StaleReason},
@@ -172,14 +175,14 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
     request.read_arguments(connection).await?;
     let call = &request.call;
     anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);
-    let expires = SystemTime::now() + Duration::from_secs(arguments.holds_for * 60);
+    let expires = clock::unix_ns_after(Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),
         intent_index: request.intent_index,
         action_digest: request.action_digest.clone(),
         verdict: verdict.into(),
-        expires_unix_ns: u64::try_from(expires.duration_since(UNIX_EPOCH)?.as_nanos())?,
+        expires_unix_ns: expires,
         reason: arguments.reason,
     };
     submit(Action::ResolveApproval(approval), &arguments.signing, connection).await

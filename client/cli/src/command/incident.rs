@@ -182,7 +182,7 @@ fn row(incident: &Incident) -> [String; 8] {
     [
         incident.incident_id.clone(),
         incident.title.clone(),
-        incident.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+        incident.severity().label().to_ascii_lowercase(),
         incident.opened().map_or_else(String::new, |step| describe::time(step.at_unix_ns)),
         incident.stage().map_or_else(String::new, describe::incident_stage),
         incident.next_stage().map_or_else(String::new, describe::incident_stage),

@@ -76,7 +76,7 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
     let what = if starts.is_empty() { "every entry".to_owned() } else { starts.join(", ") };
     let way = match query.direction() {
         v1::LineageDirection::Unspecified => String::new(),
-        way => format!(", {} {} steps", way.as_str_name().trim_start_matches("LINEAGE_DIRECTION_").to_ascii_lowercase(), query.depth),
+        way => format!(", {} {} steps", way.label().to_ascii_lowercase(), query.depth),
     };
     let end = |name: &str, index: u64, unix_ns: u64| match (index, unix_ns) {
         (0, 0) => String::new(),

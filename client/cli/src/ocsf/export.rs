@@ -87,7 +87,7 @@ impl OcsfEntry<'_> {
                 "finding_info": {
                     "uid": format!("{}:{}", self.entry.index, it.rule_id),
                     "title": it.rule_id,
-                    "types": [it.kind().as_str_name().trim_start_matches("FINDING_KIND_")],
+                    "types": [it.kind().label()],
                     "analytic": { "uid": it.rule_id, "type_id": 1, "type": "Rule" },
                     "created_time": self.entry.committed_unix_ns / MILLISECOND_NS,
                 },
@@ -171,7 +171,7 @@ fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
         "unmapped": {
             "ai_agent": { "uid": agent.agent_id, "name": agent.name, "version": agent.version, "instance_uid": agent.instance_id },
             "parent_session_id": session.parent_session_id,
-            "vantage": event.vantage().as_str_name().trim_start_matches("VANTAGE_"),
+            "vantage": event.vantage().label(),
             "same_call_as": (decision.same_call_as != 0).then(|| decision.same_call_as.to_string()),
         },
     });
@@ -193,7 +193,7 @@ fn status(event: &v1::Event, verdict: Verdict) -> Value {
         OutcomeStatus::Succeeded => SUCCESS,
         OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled | OutcomeStatus::TimedOut => FAILURE,
     };
-    json!({ "status_id": id, "status_code": status.as_str_name().trim_start_matches("OUTCOME_STATUS_"), "status_detail": detail })
+    json!({ "status_id": id, "status_code": status.label(), "status_detail": detail })
 }
 
 fn resources(event: &v1::Event) -> Vec<&v1::Resource> {
@@ -223,7 +223,7 @@ fn activity(event: &v1::Event, described: &DecodedEntry) -> (u64, &'static str) 
 
 fn containment(change: &v1::Containment) -> Value {
     let is_release = change.change() == v1::ContainmentChange::Released;
-    let target = |it: &v1::Target| json!({ "kind": it.kind().as_str_name().trim_start_matches("TARGET_KIND_"), "uid": it.id });
+    let target = |it: &v1::Target| json!({ "kind": it.kind().label(), "uid": it.id });
     let own = json!({
         "severity_id": if is_release { 1 } else { 4 },
         "status_id": SUCCESS,
@@ -250,7 +250,7 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
             with([command(&it.command.clone().unwrap_or_default()), failed(v1::Severity::Low, "ERASURE_DEFERRED")])
         }
         Body::Rejection(it) => with([
-            failed(v1::Severity::Low, it.reason().as_str_name().trim_start_matches("REJECTION_REASON_")),
+            failed(v1::Severity::Low, it.reason().label()),
             from(collector(it.at.as_ref())),
             json!({ "status_detail": it.field, "actor": { "session": { "uid": it.session_id } }, "metadata": { "tenant_uid": it.tenant_id } }),
         ]),

@@ -124,7 +124,7 @@ pub async fn access(agent: &str, tenant: &str, window: &Window, connection: &Con
         let report = |(name, usage): (String, Usage)| UsageReport {
             name,
             times: usage.times.into(),
-            risk: usage.tier.as_str_name().trim_start_matches("RISK_TIER_"),
+            risk: usage.tier.label(),
             last_index: usage.last.0.into(),
             last_unix_ns: usage.last.1.into(),
         };

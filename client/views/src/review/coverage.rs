@@ -68,16 +68,8 @@ pub async fn coverage(tenant: Option<&str>, window: &Window, connection: &Connec
         delegation_asserted: counts.delegation_asserted.into(),
         rejected: counts.rejected.into(),
         reported_again: counts.again.into(),
-        unattributed: counts
-            .unattributed
-            .iter()
-            .map(|(why, count)| (why.as_str_name().trim_start_matches("UNATTRIBUTED_REASON_"), Decimal(*count)))
-            .collect(),
-        vantages: counts
-            .vantages
-            .iter()
-            .map(|(from, count)| (from.as_str_name().trim_start_matches("VANTAGE_"), Decimal(*count)))
-            .collect(),
+        unattributed: counts.unattributed.iter().map(|(why, count)| (why.label(), Decimal(*count))).collect(),
+        vantages: counts.vantages.iter().map(|(from, count)| (from.label(), Decimal(*count))).collect(),
         summary,
         not_proven,
     };

@@ -163,8 +163,8 @@ impl UnexplainedAccess {
             credential_id: access.credential.clone(),
             session_id: access.session.clone(),
             resource: access.resource.clone(),
-            verb: access.verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase(),
-            status: access.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase(),
+            verb: access.verb.label().to_ascii_lowercase(),
+            status: access.status.label().to_ascii_lowercase(),
             refused_intent: match access.explained {
                 IntentMatch::Refused(index, verdict) => Some(RefusedIntent { index: index.into(), verdict: describe::verdict(verdict) }),
                 IntentMatch::No | IntentMatch::Allowed(_) => None,

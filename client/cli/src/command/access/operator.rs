@@ -84,7 +84,7 @@ const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STAT
 
 fn row(summary: &v1::OperatorSummary) -> [String; 5] {
     let operator = summary.operator.clone().unwrap_or_default();
-    let roles: Vec<_> = operator.roles().map(|role| role.as_str_name().trim_start_matches("OPERATOR_ROLE_").to_ascii_lowercase()).collect();
+    let roles: Vec<_> = operator.roles().map(|role| role.label().to_ascii_lowercase()).collect();
     let key: String = hex::encode(&operator.public_key).chars().take(16).collect();
     let state = match summary.revoked_at_index {
         0 => "registered".to_owned(),

@@ -72,9 +72,8 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::roles(connection).await?.value;
-    let rows = list.grants.iter().map(|grant| {
-        [grant.spiffe_id.clone(), grant.role().as_str_name().trim_start_matches("ROLE_").to_ascii_lowercase(), grant.tenant_id.clone()]
-    });
+    let rows =
+        list.grants.iter().map(|grant| [grant.spiffe_id.clone(), grant.role().label().to_ascii_lowercase(), grant.tenant_id.clone()]);
     Ok(CommandOutput::new(table(["IDENTITY", "ROLE", "TENANT"], rows), list))
 }
 

@@ -1,10 +1,13 @@
 //! `proofline agent purpose`
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    clock,
+    v1::{self, command::Action},
+};
 use proofline_verifier::rfc3339_of_nanoseconds;
 use proofline_views::{self as views, Connection};
 
@@ -90,7 +93,7 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput
 async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {
     let PurposeArguments { id, tenant, tools, resources, classification_max, regions, valid_days, description, signing } = arguments;
     let expires_unix_ns = match valid_days {
-        Some(days) => u64::try_from((SystemTime::now() + DAY * days).duration_since(UNIX_EPOCH)?.as_nanos())?,
+        Some(days) => clock::unix_ns_after(DAY * days),
         None => 0,
     };
     let classification = classification_max.map_or(v1::Classification::Unspecified, |name| match name {

@@ -4,7 +4,6 @@ use std::{
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -12,7 +11,7 @@ use clap::{Args, ValueEnum as _};
 use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
 use proofline_forms as form;
 use proofline_ledger::misformed;
-use proofline_proto::v1;
+use proofline_proto::{clock, v1};
 use proofline_views::{
     Connection, Proto, describe,
     report::ingest::{AppendResult, IndexedReceipt},
@@ -142,8 +141,7 @@ impl CollectorScope {
         let Some(registered) = &self.0 else { return Ok(()) };
         let id = &registered.collector_id;
         if !registered.vantages.contains(&event.vantage) {
-            let spelled =
-                |vantage: v1::Vantage| vantage.as_str_name().trim_start_matches("VANTAGE_").to_ascii_lowercase().replace('_', "-");
+            let spelled = |vantage: v1::Vantage| vantage.label().to_ascii_lowercase().replace('_', "-");
             let allowed: Vec<_> = registered.vantages().map(spelled).collect();
             bail!(
                 "collector {id} may not report as {}: it is registered for {}; choose one with --vantage",
@@ -171,7 +169,7 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
         event.vantage = v1::Vantage::from(arguments.vantage.unwrap_or(VantageName::SelfReported)).into();
     }
     if event.observed_unix_ns == 0 {
-        event.observed_unix_ns = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
+        event.observed_unix_ns = clock::now_unix_ns();
     }
     if event.event_id.is_empty() {
         event.event_id = uuid::Uuid::now_v7().as_bytes().to_vec();
@@ -289,7 +287,7 @@ fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
     let (position, verdict) = match receipt.rejection() {
         v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), describe::verdict(receipt.verdict()).to_owned()),
         reason => {
-            let reason = reason.as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+            let reason = reason.label().to_ascii_lowercase();
             ("-".to_owned(), format!("rejected: {reason}"))
         }
     };

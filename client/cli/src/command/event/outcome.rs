@@ -69,7 +69,7 @@ pub(super) async fn run(arguments: OutcomeArguments, connection: &Connection) ->
         Err(error) => return Err(error.into()),
     }
     collector.close().await?;
-    let text = format!("reported {}\n", OutcomeStatus::from(status).as_str_name().trim_start_matches("OUTCOME_STATUS_"));
+    let text = format!("reported {}\n", OutcomeStatus::from(status).label());
     Ok(CommandOutput::new(text, OutcomeReport { permit: permit.to_string() }))
 }
 

@@ -259,7 +259,7 @@ fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
             ("step_up", of, Exit::SignInNeeded, said)
         }
         ProposalResult::Rejected(of) => {
-            let reason = of.receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+            let reason = of.receipt.rejection().label().to_ascii_lowercase();
             let field = if of.receipt.field.is_empty() { String::new() } else { format!(", {}", of.receipt.field) };
             let said = format!("the ledger rejected the description of the call: {reason}{field} (entry {}). Nothing was run", of.index);
             ("rejected", of, Exit::Failed, said)

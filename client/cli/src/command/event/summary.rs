@@ -44,7 +44,7 @@ impl AppendSummary {
             if event.rejection == 0 {
                 *self.verdicts.entry(describe::verdict(event.verdict())).or_default() += 1;
             } else {
-                let reason = event.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+                let reason = event.rejection().label().to_ascii_lowercase();
                 *self.rejections.entry(reason).or_default() += 1;
                 if !event.field.is_empty() {
                     *self.malformed.entry(event.field.clone()).or_default() += 1;

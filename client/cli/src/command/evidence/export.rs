@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, IncludePayloads, write_file};
-use proofline_proto::v1;
+use proofline_proto::{clock, v1};
 use proofline_verifier::{
     AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Integrity, Policy, Report, TreeSize,
     verify_evidence,
@@ -152,7 +152,7 @@ fn order(arguments: &ExportOptions, asked: String, question: &v1::LineageQuestio
             purpose: arguments.purpose.clone(),
             page_entries: PAGE_ENTRIES,
         },
-        exported_unix_ns: u64::try_from(jiff::Timestamp::now().as_nanosecond())?,
+        exported_unix_ns: clock::now_unix_ns(),
         consistent_with: None,
         out: arguments.out.clone(),
         payloads: if arguments.payloads { IncludePayloads::Yes } else { IncludePayloads::No },

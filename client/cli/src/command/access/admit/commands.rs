@@ -1,12 +1,15 @@
 //! Admission to a running ledger: each request becomes commands that registrars sign.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
 use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
 use proofline_joining::{JoinRequest, RequestedIdentity};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    clock,
+    v1::{self, command::Action},
+};
 use proofline_verifier::{command_authority, decode_canonical};
 use proofline_views::Connection;
 use prost::Message as _;
@@ -90,7 +93,7 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
 /// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
 /// needs.
 fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
-    let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
+    let now = clock::now_unix_ns();
     let earlier: Vec<v1::SignedCommand> =
         request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
     let sign = |action: Action| {
