@@ -1,5 +1,4 @@
 //! The command line for collectors, auditors, responders and operators. `main.rs` is all that the program adds.
-
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
 mod arguments;
@@ -7,6 +6,7 @@ mod command;
 mod connection;
 mod exit;
 mod file_name;
+mod genesis;
 mod identity;
 mod input;
 mod lane;

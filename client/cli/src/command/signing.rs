@@ -2,15 +2,18 @@
 
 use std::{
     path::Path,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use proofline_client::{
     CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command,
 };
-use proofline_proto::v1::{self, SignedCommand, command::Action};
-use proofline_verifier::{command_authority, escape_json};
+use proofline_proto::{
+    logs,
+    v1::{self, SignedCommand, command::Action},
+};
+use proofline_verifier::{command_authority, escape, escape_json};
 use proofline_views::{
     Connection,
     command_file::{COMMAND_LIFETIME, CommandFile},
@@ -24,11 +27,13 @@ use crate::{
     exit::{Exit, UsageError},
     identity::ProfileIdentity,
     output::{CommandOutput, facts},
+    progress,
     prompt::read_key,
 };
 
 /// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its own time.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for each other node when the first node's acknowledgement cannot be proven.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -280,4 +285,29 @@ pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
         ("needs", format!("{needed} different keys, each of a {role}")),
     ]);
     Ok(format!("{facts}\n{}\n", escape_json(&serde_json::to_string_pretty(&document.command)?)))
+}
+
+/// Waits for the successor that a committed order names, and adds it to the output.
+pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: Submission, connection: &Connection) -> CommandOutput {
+    let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
+    let progress = progress::counter("attempts");
+    progress.set_message("waiting for the successor");
+    while !connection.client.learn_logs().await.is_ok_and(|known| known.has(origin)) {
+        if Instant::now() > until {
+            let late = anyhow!(
+                "the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline cluster status`"
+            );
+            return CommandOutput::from(answer).with_error(late).with_exit(Exit::Unreachable);
+        }
+        progress.inc(1);
+        tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
+    }
+    answer.details().successor = Some(origin.clone());
+    answer.text.push_str(&format!(
+        "log {} has begun: {}. Collectors follow by themselves\n\n\
+         next: write the trust policy over all logs, for witnesses and for offline verification: proofline cluster trust-policy --out FILE\n",
+        logs::number(origin),
+        escape(origin)
+    ));
+    answer.into()
 }

@@ -11,10 +11,7 @@ use proofline_views::{Connection, command_file::CommandFile};
 
 use crate::{
     arguments::{SignerFile, signer},
-    command::{
-        cluster::logs::await_successor,
-        signing::{command_text, send, written},
-    },
+    command::signing::{await_successor, command_text, send, written},
     output::CommandOutput,
 };
 

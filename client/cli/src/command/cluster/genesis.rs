@@ -16,7 +16,10 @@ use prost::Message as _;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::output::{CommandOutput, facts};
+use crate::{
+    genesis::check_callers,
+    output::{CommandOutput, facts},
+};
 
 const GENESIS_HELP: &str = "\
 The plan is a TOML file with public keys only; `proofline access keys show FILE` prints one.
@@ -186,16 +189,7 @@ fn public_key(text: &str) -> Result<Vec<u8>> {
     if bytes.len() == 32 { Ok(bytes) } else { bail!("an Ed25519 public key has 32 bytes: 64 hex digits") }
 }
 
-/// A ledger in which no certificate may submit commands could never be changed.
-pub(crate) fn check_callers(genesis: &v1::Genesis) -> Result<()> {
-    let is_operator = |grant: &v1::RoleGrant| grant.role() == v1::Role::Operator && grant.tenant_id == "*";
-    if !genesis.grants.iter().any(is_operator) {
-        bail!("no grant gives a certificate the role operator for tenant \"*\", so nobody could submit a command");
-    }
-    Ok(())
-}
-
-pub(crate) fn write_new(path: &Path, content: &[u8]) -> Result<()> {
+pub(super) fn write_new(path: &Path, content: &[u8]) -> Result<()> {
     write_file(path, content, IfExists::Kept).with_context(|| path.display().to_string())
 }
 

@@ -10,7 +10,6 @@ use clap::Subcommand;
 use proofline_proto::v1;
 use proofline_views::{self as views, Connection, cluster::logs::LogSummary};
 
-pub(crate) use self::end::await_successor;
 use crate::{
     arguments::{SignerFile, SigningArguments, signer},
     output::{CommandOutput, facts, not_proven},

@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
-use proofline_client::Comparison;
+use proofline_client::{Comparison, IfExists, write_file};
 use proofline_views::{self as views, Connection, checkpoint::EndedLogs, connection::CheckedCheckpoint};
 
 use crate::{
-    command::cluster::genesis::write_new,
     exit::Exit,
     output::{CommandOutput, facts},
 };
@@ -28,7 +27,7 @@ pub(crate) struct CheckpointArguments {
 pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<CommandOutput> {
     let newest = views::checkpoint::newest(connection).await?.value;
     let CheckedCheckpoint { note, checkpoint, comparison } = &newest.checked;
-    out.map_or(Ok(()), |path| write_new(path, note))?;
+    out.map_or(Ok(()), |path| write_file(path, note, IfExists::Kept).with_context(|| path.display().to_string()))?;
     let mut rows = vec![
         ("origin", newest.origin.clone()),
         ("size", checkpoint.size.within_log().to_string()),

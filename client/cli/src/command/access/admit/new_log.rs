@@ -8,7 +8,7 @@ use proofline_proto::v1;
 use prost::Message as _;
 
 use super::{AdmissionResult, RequestFile, addresses, answer, ensure_no_name_twice, write_answer};
-use crate::command::cluster::genesis::check_callers;
+use crate::genesis::check_callers;
 
 pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<AdmissionResult>> {
     ensure_no_name_twice(files)?;

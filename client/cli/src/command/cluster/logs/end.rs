@@ -1,6 +1,6 @@
 //! The planned end of a log: the next key, the order, and the wait for the successor.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use proofline_client::Link;
@@ -17,7 +17,7 @@ use proofline_views::{
 
 use crate::{
     arguments::SigningArguments,
-    command::signing::{Submission, signatories, submit_for},
+    command::signing::{await_successor, signatories, submit_for},
     exit::{Exit, UsageError},
     output::{CommandOutput, facts, table},
     progress,
@@ -96,29 +96,4 @@ pub(super) async fn end(
     let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
     let answer = submit_for(known.newest_origin(), Action::EndLog(order.clone()), &by, signing, connection).await?;
     Ok(if signing.sign_to.is_some() { answer.into() } else { await_successor(&order, answer, connection).await })
-}
-
-/// Waits for the successor that a committed order names, and adds it to the output.
-pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: Submission, connection: &Connection) -> CommandOutput {
-    let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
-    let progress = progress::counter("attempts");
-    progress.set_message("waiting for the successor");
-    while !connection.client.learn_logs().await.is_ok_and(|known| known.has(origin)) {
-        if Instant::now() > until {
-            let late = anyhow!(
-                "the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline cluster status`"
-            );
-            return CommandOutput::from(answer).with_error(late).with_exit(Exit::Unreachable);
-        }
-        progress.inc(1);
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    answer.details().successor = Some(origin.clone());
-    answer.text.push_str(&format!(
-        "log {} has begun: {}. Collectors follow by themselves\n\n\
-         next: write the trust policy over all logs, for witnesses and for offline verification: proofline cluster trust-policy --out FILE\n",
-        logs::number(origin),
-        escape(origin)
-    ));
-    answer.into()
 }
