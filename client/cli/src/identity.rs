@@ -5,7 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
+
+use crate::arguments::VantageName;
 
 /// File name of the default profile.
 pub(crate) const PROFILE: &str = "profile.toml";
@@ -35,12 +38,20 @@ pub(crate) struct NamedKey {
     pub(crate) vantage: Option<String>,
 }
 
+impl NamedKey {
+    /// Returns the vantage that the profile names, if any.
+    pub(crate) fn vantage(&self) -> Result<Option<VantageName>> {
+        self.vantage.as_deref().map(VantageName::parse).transpose().context("[collector] of the profile")
+    }
+}
+
 impl ProfileIdentity {
     /// Reads the identity of a profile.
-    pub(crate) fn of(profile: &Path) -> Self {
-        let read = fs::read_to_string(profile).ok().and_then(|text| toml::from_str::<Self>(&text).ok()).unwrap_or_default();
+    pub(crate) fn of(profile: &Path) -> Result<Self> {
+        let text = fs::read_to_string(profile).with_context(|| profile.display().to_string())?;
+        let read: Self = toml::from_str(&text).with_context(|| profile.display().to_string())?;
         let beside = |named: NamedKey| NamedKey { key: profile.parent().unwrap_or(Path::new("")).join(&named.key), ..named };
-        Self { collector: read.collector.map(beside), operator: read.operator.map(beside) }
+        Ok(Self { collector: read.collector.map(beside), operator: read.operator.map(beside) })
     }
 }
 
@@ -53,4 +64,24 @@ pub(crate) fn directory() -> PathBuf {
 /// Returns the default profile, if it exists.
 pub(crate) fn profile() -> Option<PathBuf> {
     Some(directory().join(PROFILE)).filter(|path| path.is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(text: &str) -> Result<ProfileIdentity> {
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(file.path(), text)?;
+        ProfileIdentity::of(file.path())
+    }
+
+    #[test]
+    fn a_misspelled_identity_is_an_error_and_not_a_default() {
+        assert_eq!(identity("origin = \"o\"").unwrap(), ProfileIdentity::default());
+        assert!(format!("{:#}", identity("[operator]\nid = \"alice\"").unwrap_err()).contains("missing field `key`"));
+        let vantage = |name| identity(&format!("[collector]\nid = \"c\"\nkey = \"k\"\nvantage = \"{name}\""))?.collector.unwrap().vantage();
+        assert_eq!(vantage("gateway-observed").unwrap(), Some(VantageName::GatewayObserved));
+        assert!(format!("{:#}", vantage("gateway").unwrap_err()).contains("\"gateway\" is not a vantage"));
+    }
 }

@@ -22,7 +22,7 @@ impl CollectorArguments {
 
     /// Returns the collector of the flags, else the profile's.
     pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
-        let own = ProfileIdentity::of(&connection.profile.path).collector;
+        let own = ProfileIdentity::of(&connection.profile.path)?.collector;
         let id = self.collector.clone().or_else(|| own.as_ref().map(|own| own.id.clone()));
         let id = id.ok_or(UsageError("no collector: give --collector ID, set PROOFLINE_COLLECTOR, or use the profile of a collector"))?;
         let own = own.filter(|own| own.id == id);

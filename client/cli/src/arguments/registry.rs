@@ -72,6 +72,14 @@ pub(crate) enum VantageName {
     IdpObserved,
 }
 
+impl VantageName {
+    /// Parses a name from a profile or a join request.
+    pub(crate) fn parse(name: &str) -> anyhow::Result<Self> {
+        let expected = "self-reported, gateway-observed, target-observed or idp-observed";
+        Self::from_str(name, true).map_err(|_| anyhow::anyhow!("{name:?} is not a vantage: expected {expected}"))
+    }
+}
+
 impl From<VantageName> for v1::Vantage {
     fn from(name: VantageName) -> Self {
         match name {

@@ -72,7 +72,7 @@ pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> R
 
 fn options(arguments: ConsoleArguments, connection: Connection) -> Result<ConsoleOptions> {
     let given = arguments.signer.map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
-    let own = ProfileIdentity::of(&connection.profile.path).operator.map(|own| SignerKey { operator_id: own.id, file: own.key });
+    let own = ProfileIdentity::of(&connection.profile.path)?.operator.map(|own| SignerKey { operator_id: own.id, file: own.key });
     let mut pseudonyms = Vec::from_iter(known_pseudonyms(&connection.beside_profile("journals/pseudonym.key"))?);
     for file in &arguments.pseudonym_key {
         pseudonyms.push(known_pseudonyms(file)?.with_context(|| format!("{} does not exist", file.display()))?);

@@ -123,7 +123,7 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
     if !given.is_empty() {
         return given.iter().map(SignerFile::load).collect();
     }
-    let own = ProfileIdentity::of(&connection.profile.path).operator;
+    let own = ProfileIdentity::of(&connection.profile.path)?.operator;
     let own = own.ok_or(UsageError("no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key"))?;
     Ok(vec![Signatory { operator_id: own.id, key: read_key(&own.key)? }])
 }

@@ -20,7 +20,7 @@ use proofline_views::{
 };
 
 use crate::{
-    arguments::{SignerFile, signer},
+    arguments::{SignerFile, VantageName, signer},
     output::{CommandOutput, table},
     prompt::confirm,
 };
@@ -71,6 +71,23 @@ pub(crate) struct AdmitArguments {
 pub(crate) struct RequestFile {
     pub(crate) path: PathBuf,
     pub(crate) request: JoinRequest,
+    /// The public half of the request's signing key; empty if it has none.
+    signing_key: Vec<u8>,
+    /// The vantages that a collector requests.
+    vantages: Vec<VantageName>,
+}
+
+impl RequestFile {
+    fn read(path: &Path) -> Result<Self> {
+        let (request, shown) = (JoinRequest::read(path)?, || path.display().to_string());
+        let signing_key =
+            hex::decode(request.keys.signing.as_deref().unwrap_or("")).context("the signing key is not hex").with_context(shown)?;
+        let vantages = match &request.wants {
+            RequestedIdentity::Collector { vantages, .. } => vantages.iter().map(|name| VantageName::parse(name)).collect(),
+            RequestedIdentity::Person { .. } | RequestedIdentity::Node { .. } => Ok(Vec::new()),
+        };
+        Ok(Self { path: path.to_owned(), request, signing_key, vantages: vantages.with_context(shown)? })
+    }
 }
 
 /// The result of one request.
@@ -82,8 +99,7 @@ pub(crate) enum AdmissionResult {
 }
 
 pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
-    let read = |path: &PathBuf| Ok(RequestFile { path: path.clone(), request: JoinRequest::read(path)? });
-    let mut asked = arguments.requests.iter().map(read).collect::<Result<Vec<_>>>()?;
+    let mut asked = arguments.requests.iter().map(|path| RequestFile::read(path)).collect::<Result<Vec<_>>>()?;
     let row = |it: &RequestFile| [it.request.name.clone(), it.request.summary(), it.request.fingerprint().to_string()];
     anstream::eprint!("{}", table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row)));
     if !arguments.yes && !confirm("Admit all of them?", "use --yes to admit without a confirmation")? {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
 use proofline_forms as form;
 use proofline_ledger::misformed;
@@ -60,8 +60,10 @@ pub(crate) struct AppendArguments {
 
 pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<CommandOutput> {
     let own = arguments.lane.named(connection)?;
+    if arguments.vantage.is_none() {
+        arguments.vantage = own.vantage()?;
+    }
     arguments.tenant = arguments.tenant.or(own.tenant);
-    arguments.vantage = arguments.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
     let mut collector = arguments.lane.open(connection)?;
     let scope = CollectorScope::of(&own.id, connection).await;
     check(&arguments, &scope)?;

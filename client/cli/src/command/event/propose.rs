@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, ProposeError};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
@@ -139,7 +139,7 @@ fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
     let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
     let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
     let CallIntent { intent, arguments } = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
-    let vantage = options.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
+    let vantage = if options.vantage.is_some() { options.vantage } else { own.vantage()? };
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
         issuer: options.issuer.clone(),

@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use clap::ValueEnum as _;
 use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
 use proofline_joining::{JoinRequest, RequestedIdentity};
 use proofline_proto::{
@@ -20,10 +19,7 @@ use super::{
     new_node::{self, NewNode},
     policy, write_answer,
 };
-use crate::{
-    arguments::VantageName,
-    command::signing::{send, signatories},
-};
+use crate::command::signing::{send, signatories};
 
 /// Long enough for the second registrar to sign.
 const COMMAND_LIFETIME: Duration = Duration::from_secs(8 * 3_600);
@@ -71,15 +67,14 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
             let operator = operator(file).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
             grants(file).into_iter().map(grant).chain(operator).collect()
         }
-        RequestedIdentity::Collector { tenant, vantages, agents } => {
-            let vantage = |name: &String| VantageName::from_str(name, true).ok().map(|it| v1::Vantage::from(it).into());
+        RequestedIdentity::Collector { tenant, agents, .. } => {
             let registration = v1::RegisterCollector {
                 collector_id: file.request.name.clone(),
-                public_key: file.signing_key(),
+                public_key: file.signing_key.clone(),
                 spiffe_id: file.spiffe_id(),
                 tenant_id: tenant.clone(),
                 agents: agents.clone(),
-                vantages: vantages.iter().filter_map(vantage).collect(),
+                vantages: file.vantages.iter().map(|name| v1::Vantage::from(*name).into()).collect(),
                 ..Default::default()
             };
             // The role lets the collector watch containments.

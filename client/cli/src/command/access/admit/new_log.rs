@@ -67,10 +67,6 @@ impl RequestFile {
         format!("{domain}/{}", self.request.name)
     }
 
-    pub(super) fn signing_key(&self) -> Vec<u8> {
-        self.request.keys.signing.as_deref().and_then(|key| hex::decode(key).ok()).unwrap_or_default()
-    }
-
     pub(super) fn spiffe_id(&self) -> String {
         self.request.certificates.as_ref().map(|it| it.spiffe_id.clone()).unwrap_or_default()
     }
@@ -78,7 +74,7 @@ impl RequestFile {
 
 fn node_key(file: &RequestFile, members: &[Member]) -> Option<v1::NodeKey> {
     let member = members.iter().find(|member| member.name == file.request.name)?;
-    Some(v1::NodeKey { node_id: member.node_id, name: file.cosigner_name(), public_key: file.signing_key() })
+    Some(v1::NodeKey { node_id: member.node_id, name: file.cosigner_name(), public_key: file.signing_key.clone() })
 }
 
 /// Returns the operator key that a person requests.
@@ -90,7 +86,7 @@ pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
     };
     (!signs.is_empty()).then(|| v1::OperatorKey {
         operator_id: file.request.name.clone(),
-        public_key: file.signing_key(),
+        public_key: file.signing_key.clone(),
         roles: signs.iter().map(role).collect(),
         subject: subject.clone(),
     })

@@ -62,7 +62,7 @@ impl NewNode {
     /// Retires the lost node first: a checkpoint needs a majority of the registered nodes.
     pub(super) fn actions(&self, file: &RequestFile) -> Vec<Action> {
         let retire = |node_id| Action::RetireNode(v1::RetireNode { node_id, reason: format!("replaced by {}", self.name) });
-        let node = v1::NodeKey { node_id: self.node_id, name: file.cosigner_name(), public_key: file.signing_key() };
+        let node = v1::NodeKey { node_id: self.node_id, name: file.cosigner_name(), public_key: file.signing_key.clone() };
         self.lost.map(retire).into_iter().chain([Action::RegisterNode(v1::RegisterNode { node: Some(node) })]).collect()
     }
 
