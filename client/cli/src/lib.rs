@@ -10,7 +10,6 @@ mod genesis;
 mod identity;
 mod input;
 mod lane;
-mod ocsf;
 mod otlp;
 mod output;
 mod payload_record;

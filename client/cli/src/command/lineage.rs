@@ -8,6 +8,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use proofline_client::TracedPage;
+use proofline_ocsf::OcsfEntry;
 use proofline_verifier::AnswerEntry;
 use proofline_views::{
     self as views, Connection,
@@ -18,7 +19,6 @@ use proofline_views::{
 use super::{findings::FindingCounts, query, query_result, suggestion};
 use crate::{
     arguments::{FilterArguments, KeyArguments, OutputFormat, ScopeArguments},
-    ocsf::export::OcsfEntry,
     output::{CommandOutput, EntryRow, entry_table, line_width, print_json, print_text},
 };
 

@@ -39,6 +39,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[],
     ),
     (
+        "proofline-ocsf",
+        &["proofline-forms", "proofline-ledger", "proofline-proto", "proofline-traces", "proofline-verifier", "proofline-views"],
+        &[],
+    ),
+    (
         "proofline-console",
         &[
             "proofline-client",
@@ -59,6 +64,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-forms",
             "proofline-joining",
             "proofline-ledger",
+            "proofline-ocsf",
             "proofline-proto",
             "proofline-tools",
             "proofline-traces",

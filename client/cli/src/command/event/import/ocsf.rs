@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use indicatif::ProgressBar;
 use proofline_client::{Link, SourceKey};
+use proofline_ocsf::OcsfMapping;
 use proofline_proto::v1;
 use proofline_traces::InputPosition;
 use proofline_views::{Connection, report::ingest::InputCounts};
@@ -19,7 +20,6 @@ use crate::{
     arguments::LaneArguments,
     command::event::summary::row,
     input::{self, DocumentContent, InputItem, InputProblem},
-    ocsf::activity::OcsfMapping,
 };
 
 pub(super) struct OcsfReader {

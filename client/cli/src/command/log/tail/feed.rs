@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use indicatif::ProgressBar;
 use proofline_client::{HeldError, ProvenReader, Reason};
+use proofline_ocsf::OcsfEntry;
 use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
 use proofline_views::{
@@ -25,7 +26,6 @@ use super::{
 use crate::{
     arguments::OutputFormat,
     exit::{self, Exit, UsageError},
-    ocsf::export::OcsfEntry,
     output::{CommandOutput, facts, merged},
     progress,
 };

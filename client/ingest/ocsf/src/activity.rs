@@ -21,7 +21,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Why a record gives no event.
 #[derive(Debug, PartialEq, Eq, Error)]
-pub(crate) enum RecordError {
+pub enum RecordError {
     #[error("Proofline exported this record, so the ledger has it already")]
     Own,
     #[error("it is not an OCSF event: it has no class_uid")]
@@ -37,14 +37,14 @@ pub(crate) enum RecordError {
 }
 
 /// Settings for all records of an import.
-pub(crate) struct OcsfMapping {
-    pub(crate) tenant_id: String,
-    pub(crate) issuer: String,
-    pub(crate) pseudonyms: Pseudonyms,
+pub struct OcsfMapping {
+    pub tenant_id: String,
+    pub issuer: String,
+    pub pseudonyms: Pseudonyms,
     /// Attributes that name the agent; empty for the usual ones.
-    pub(crate) agent_from: Vec<String>,
+    pub agent_from: Vec<String>,
     /// Beginnings of resource names, and their replacements.
-    pub(crate) renamed: Vec<(String, String)>,
+    pub renamed: Vec<(String, String)>,
 }
 
 struct OcsfRecord(Value);
@@ -173,7 +173,7 @@ fn without_user(url: &str) -> String {
 
 impl OcsfMapping {
     /// Returns an event for each resource of an API Activity, and none for another class.
-    pub(crate) fn events(&self, mut record: Value) -> Result<Vec<v1::Event>, RecordError> {
+    pub fn events(&self, mut record: Value) -> Result<Vec<v1::Event>, RecordError> {
         prune(&mut record);
         let record = OcsfRecord(record);
         if record.is_own() {

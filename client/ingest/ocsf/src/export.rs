@@ -25,16 +25,16 @@ const SUCCESS: u64 = 1;
 const FAILURE: u64 = 2;
 
 /// A verified entry.
-pub(crate) struct OcsfEntry<'a> {
-    pub(crate) entry: &'a LogEntry,
-    pub(crate) leaf: LogHash,
+pub struct OcsfEntry<'a> {
+    pub entry: &'a LogEntry,
+    pub leaf: LogHash,
     /// Of the entry's log.
-    pub(crate) origin: &'a str,
+    pub origin: &'a str,
 }
 
 impl OcsfEntry<'_> {
     /// Returns what names and dates one of the entry's lines. The JSON form of `log tail --out` has the same members.
-    pub(crate) fn stamp(&self, line: usize) -> Value {
+    pub fn stamp(&self, line: usize) -> Value {
         let LogEntry { index, committed_unix_ns, event, .. } = self.entry;
         let happened = event.as_ref().map(|it| it.observed_unix_ns).filter(|it| *it > 0).unwrap_or(*committed_unix_ns);
         let sequence = logs::within(index.0);
@@ -51,7 +51,7 @@ impl OcsfEntry<'_> {
     }
 
     /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes by counting them.
-    pub(crate) fn events(&self) -> Vec<Value> {
+    pub fn events(&self) -> Vec<Value> {
         let described = DecodedEntry::of(self.entry);
         let mut events = match (&self.entry.event, &self.entry.body) {
             (Some(event), _) => self.of_event(event, &described),
