@@ -230,7 +230,7 @@ async fn new_machines_restore_a_backup_without_any_key_of_the_old_ones() {
     assert!(site.done(&format!("proofline cluster logs sign plan/order {BOTH}")).await.contains("every entry after the backup"));
     let begin = "proofline-node recover begin --config node-4/node.toml --plan plan";
     expect(&site.command(begin).output().await.unwrap(), 1, "the lost machines could come back");
-    site.done("proofline ca new-peer-root --survivor node-4 --out node-4").await;
+    site.done("proofline-cluster certificates new-peer-root --survivor node-4 --out node-4").await;
     assert!(site.done(begin).await.contains("every action is denied"));
     nodes.push(site.start("node-4"));
     let (profile, address) = (site.0.join("alice/profile.toml"), |place: usize| ports.nodes[place].client.to_string());
