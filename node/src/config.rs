@@ -48,34 +48,55 @@ pub struct ConfigSource {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NodeConfigFile {
+    /// The Raft id, from 1. Never reuse it for another node or another disk.
     node_id: u64,
+    /// The data directory.
     data_dir: PathBuf,
+    /// The genesis file, the same on every node.
     genesis: PathBuf,
+    /// The log's private key, the same on every node. A node without the file fetches it from the other members.
     log_key: PathBuf,
+    /// This node's own private key, which cosigns checkpoints.
     node_key: PathBuf,
+    /// The IP address and port for other nodes.
     peer_listen: SocketAddr,
+    /// The IP address and port for gRPC clients.
     client_listen: SocketAddr,
+    /// The IP address and port for tiles, metrics and health checks.
     tiles_listen: SocketAddr,
+    /// Mutual TLS between nodes. Both TLS tables are required unless the node runs with `--insecure-loopback`.
     #[serde(default)]
     peer_tls: Option<TlsPaths>,
+    /// Mutual TLS for clients.
     #[serde(default)]
     client_tls: Option<TlsPaths>,
+    /// Settings for notifications. See docs/guides/send-notifications.md.
     #[serde(default)]
     outlets: OutletEntry,
+    /// How often the leader commits to the state, which verified queries need: 100 to 60,000. Default: 1,000.
     commitment_interval_ms: Option<u64>,
+    /// Witnesses outside the cluster. See docs/operating/change-members.md#witnesses.
     #[serde(default)]
     witnesses: Vec<WitnessEntry>,
+    /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000. Default: 20,000.
     snapshot_entries: Option<u64>,
+    /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16 GiB.
     payload_reserve_mib: Option<u32>,
+    /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
     client_connections_max: Option<u64>,
+    /// Every node of the cluster. Names and addresses are read at the first start only. Their number also sets the election timeout (1.1 to
+    /// 1.6 s), so give a node that joins later the full list too.
     members: Vec<MemberEntry>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TlsPaths {
+    /// The node's certificate, then the intermediates up to the root (PEM).
     certificate: PathBuf,
+    /// Its private key (PEM).
     key: PathBuf,
+    /// One or more root certificates that the other side must chain to (PEM).
     roots: PathBuf,
 }
 
@@ -89,11 +110,17 @@ impl TlsPaths {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OutletEntry {
+    /// The directory of `<key id>.key.pem`, `<key id>.secret` and `<outlet id>.token`, the same on every node.
     keys: Option<PathBuf>,
+    /// The issuer of security event streams. With it, the node serves `/.well-known/ssf-configuration`.
     issuer: Option<String>,
+    /// Root certificates of receivers, in place of the system's.
     roots: Option<PathBuf>,
+    /// The first retry delay; the whole schedule scales with it. Default: 5,000.
     retry_first_ms: Option<u64>,
+    /// How long a stream's message is retried. Default: 259,200 (72 hours).
     give_up_after_s: Option<u64>,
+    /// The timeout of one attempt. Default: 10,000.
     timeout_ms: Option<u64>,
 }
 
@@ -103,7 +130,7 @@ struct OutletEntry {
 pub struct MemberEntry {
     /// Raft id.
     pub node_id: u64,
-    /// Name, as in its certificate.
+    /// Its name, as in the SPIFFE id of its peer certificate.
     pub name: String,
     /// `host:port` for the other nodes.
     pub peer_address: String,

@@ -54,10 +54,10 @@ pub struct Config {
     /// The listeners.
     #[serde(default)]
     pub listen: ListenConfig,
-    /// The tenants.
+    /// The tenants, each with its own collector registration.
     #[serde(rename = "tenant")]
     pub tenants: Vec<TenantConfig>,
-    /// The callers, and what each may name.
+    /// The callers, and the agents and subjects that each may name.
     #[serde(rename = "caller")]
     pub callers: Vec<CallerConfig>,
     /// The trusted token issuers.
@@ -72,13 +72,13 @@ pub struct Config {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenConfig {
-    /// HTTP: on loopback, unless `hosts` and `tls` are given.
+    /// The HTTP address. It must be on loopback unless `hosts` and `tls` are given. Default: `127.0.0.1:7460`.
     pub http: SocketAddr,
-    /// A Unix socket, whose callers are known by their users.
+    /// A Unix socket, on which callers are identified by their user.
     pub socket: Option<PathBuf>,
-    /// Names by which callers reach it from elsewhere.
+    /// The host names by which other machines reach the relay.
     pub hosts: Vec<String>,
-    /// Certificate and key for callers from elsewhere.
+    /// The certificate and key for other machines.
     pub tls: Option<TlsConfig>,
 }
 
@@ -102,35 +102,35 @@ pub struct TlsConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TenantConfig {
-    /// Its id.
+    /// The tenant's id.
     pub id: String,
-    /// Profile of the collector, as `proofline access join collector` leaves it.
+    /// The collector's profile, as `proofline access join` writes it.
     pub profile: PathBuf,
-    /// The vantage of recorded events. What agents, their hooks or their telemetry report is `self-reported`.
+    /// The vantage of recorded events. Default: `self-reported`, which is right for agents, their hooks and their telemetry.
     #[serde(default = "self_reported", deserialize_with = "vantage")]
     pub vantage: v1::Vantage,
-    /// Tool maps, shipped or from files. Later ones override earlier ones.
+    /// Tool maps, by shipped name or as files. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
     /// Tools that may run while the ledger is unreachable. A trailing `*` is a wildcard.
     #[serde(default)]
     pub when_away: Vec<String>,
-    /// The maximum number of concurrent authorization requests.
+    /// The maximum number of concurrent authorization requests. Default: 16.
     #[serde(default = "lanes")]
     pub lanes: usize,
-    /// After this time the outcome of a call is UNKNOWN.
+    /// After this time without a report, a call's outcome is UNKNOWN. Default: 900.
     #[serde(default = "outcome_within_s")]
     pub outcome_within_s: u64,
-    /// How long a request id and its response are kept for idempotent retries.
+    /// How long a request id and its response are kept for idempotent retries. Default: 3,600.
     #[serde(default = "ids_kept_s")]
     pub ids_kept_s: u64,
-    /// How long a call seen in telemetry waits for the span that names its agent.
+    /// How long a call seen in telemetry waits for the span that names its agent. Default: 600.
     #[serde(default = "agent_within_s")]
     pub agent_within_s: u64,
-    /// After this time without a message, a process that exports telemetry counts as lost.
+    /// After this time without a message, a process that exports telemetry counts as lost. Default: 150.
     #[serde(default = "silent_after_s")]
     pub silent_after_s: u64,
-    /// The maximum size of the queue for the ledger.
+    /// The maximum size of the queue for the ledger. Default: 1,024.
     #[serde(default = "journal_max_mib")]
     pub journal_max_mib: u64,
     /// The URL at which a person signs in again.
@@ -154,19 +154,19 @@ pub struct IdentityTeamConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CallerConfig {
-    /// For people, and for the log.
+    /// Its name in messages and in the log.
     pub name: String,
-    /// Whose agents it speaks for.
+    /// The tenant of its agents.
     pub tenant: String,
-    /// File of mode 600 with its token.
+    /// A file of mode 600 with its token. Give this or `user`.
     pub token_file: Option<PathBuf>,
-    /// User of this machine, over the Unix socket: name or number.
+    /// Its user on this machine, by name or number, for the Unix socket.
     pub user: Option<String>,
-    /// Agents that it may name; a star alone stands for all. The first is its own.
+    /// The agents that it may name, or `["*"]` for all. The first is the default.
     pub agents: Vec<String>,
-    /// People whom it may name, by the identity provider's own ids; a star alone stands for all. The first is its own.
+    /// The people that it may name, by the identity provider's ids, or `["*"]` for all. The first is the default.
     pub subjects: Vec<String>,
-    /// Who vouches for these ids.
+    /// The identity provider that issues those ids.
     #[serde(default)]
     pub issuer: String,
 }
@@ -177,11 +177,11 @@ pub struct CallerConfig {
 pub struct IdentityConfig {
     /// The claim `iss` of its tokens, or `spiffe://` and a trust domain.
     pub issuer: String,
-    /// What its tokens must name as `aud`.
+    /// The `aud` claim that its tokens must have.
     pub audience: String,
-    /// Its public keys, a JWK set: a file or a URL. Without it, OIDC discovery finds them.
+    /// Its public keys as a JWK set: a file or a URL. Required for SPIFFE; otherwise OIDC discovery finds them.
     pub keys: Option<String>,
-    /// How long ago a person may have signed in, in seconds.
+    /// The maximum age of a sign-in. Default: 300.
     #[serde(default = "fresh_s")]
     pub fresh_s: u64,
 }
@@ -192,7 +192,7 @@ pub struct IdentityConfig {
 pub struct ServerConfig {
     /// Its name in the address, and for rules and tool maps.
     pub name: String,
-    /// Whose callers may use it.
+    /// The tenant whose callers may use it.
     pub tenant: String,
     /// Its MCP endpoint.
     pub url: String,

@@ -23,8 +23,8 @@ impl Relay {
             registry.register(name, help, family.clone());
             family
         };
-        let waiting = gauge("waiting_events", "Events that the ledger does not have yet");
-        let bytes = gauge("waiting_bytes", "Bytes on the disk that wait for the ledger");
+        let waiting = gauge("waiting_events", "Acknowledged events and outcomes that the ledger does not have yet");
+        let bytes = gauge("waiting_bytes", "Bytes of queued events, without outcomes");
         let unnamed = gauge("unnamed_calls", "Calls in telemetry that wait for the span that names their agent");
         let watched = gauge("watched_sessions", "Sessions that telemetry is watching");
         let unchecked = gauge("unchecked_sessions", "Recent sessions for which containment cannot be ruled out without the ledger");
@@ -39,7 +39,7 @@ impl Relay {
         let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
         let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
-        registry.register("problem", "1 while this cause keeps the relay from taking or delivering events", problems.clone());
+        registry.register("problem", "1 while this `cause` keeps the relay from taking or delivering events", problems.clone());
         for tenant in self.tenants.values() {
             let of = [("tenant", tenant.id.clone())];
             let away_s = tenant.progress.unreachable_for().map_or(0, |away| away.as_secs());

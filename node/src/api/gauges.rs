@@ -49,7 +49,7 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
             ),
             ("raft_applied_log_index", "Last applied Raft entry", progress.applied.map_or(0, |at| at.0)),
             ("apply_version", "Apply version in force", progress.apply_version.into()),
-            ("inbox_depth_submissions", "Submissions queued for the next group", node.inbox.depth() as u64),
+            ("inbox_depth_submissions", "Submissions queued for the next group; 0 on followers", node.inbox.depth() as u64),
         ],
     );
     // An unreadable outbox is not an empty one: leave the gauge out.
@@ -88,12 +88,12 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
         ],
     );
     let offset = node.clock.borrow().offset_s().unwrap_or(f64::NAN);
-    gauges.register("clock_offset_seconds", "This node's clock minus the median of the voters' clocks", ConstGauge::new(offset));
+    gauges.register("clock_offset_seconds", "This node's clock minus the median of the voters' clocks; NaN while too few respond", ConstGauge::new(offset));
 }
 
 fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
     if let Ok(free) = node.payloads.vault().available_bytes() {
-        add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", free)]);
+        add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve; at 0 this node refuses them", free)]);
     }
     if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
         add(
@@ -104,11 +104,11 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
             ],
         );
     }
-    let ends: GaugeFamily<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires");
+    let ends: GaugeFamily<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires, by `certificate` (peer, client)");
     for (name, seconds) in node.certificates.own_expiry() {
         ends.get_or_create(&[("certificate", name)]).set(seconds);
     }
-    let build: GaugeFamily<2> = metrics::new(gauges, "build_info", "Always 1; the labels name this program's version and commit");
+    let build: GaugeFamily<2> = metrics::new(gauges, "build_info", "Always 1; the labels are `version` and `commit`, which is empty unless the build set it");
     build.get_or_create(&[("version", env!("CARGO_PKG_VERSION")), ("commit", node.commit)]).set(1);
 }
 

@@ -166,22 +166,30 @@ pub struct EndedLog {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LogTable {
+    /// The number of the ended log.
     number: u32,
+    /// The URLs of its servers.
     endpoints: Vec<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ProfileFile {
+    /// The ledger's name, such as `ledger.example/agents`.
     origin: String,
+    /// The URLs of the nodes. A client uses the first that responds, and fails over to the next.
     endpoints: Vec<String>,
+    /// The trust policy: the keys whose signatures make a checkpoint valid.
     policy: PathBuf,
+    /// The client's certificate. Required unless the endpoints are plain HTTP on loopback.
     tls: Option<TlsTable>,
+    /// Servers of ended logs that the nodes no longer keep.
     #[serde(default)]
     logs: Vec<LogTable>,
-    /// The profile's owner. Programs may read these tables; the library ignores them.
+    /// The collector that owns the profile: `id`, the signing `key`, and optionally `tenant` and `vantage`.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
+    /// The operator that owns the profile: `id` and the signing `key`.
     #[serde(default, rename = "operator")]
     _operator: IgnoredAny,
 }
@@ -189,8 +197,11 @@ struct ProfileFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TlsTable {
+    /// The root certificates of the nodes' client ports (PEM).
     roots: PathBuf,
+    /// The client's certificate (PEM).
     certificate: PathBuf,
+    /// Its private key (PEM).
     key: PathBuf,
 }
 

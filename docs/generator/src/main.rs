@@ -1,0 +1,49 @@
+//! `proofline-docs`: the tool behind `make docs`. Run it at the root of the checkout, with the programs built beside it.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod links;
+mod markdown;
+mod reference;
+mod repository;
+mod site;
+mod source;
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser;
+
+use crate::repository::Repository;
+
+#[derive(Debug, Parser)]
+#[command(about)]
+enum Arguments {
+    /// Write the reference pages, and check all links
+    Write,
+    /// Fail if a reference page is stale or a link is broken
+    Check,
+    /// Copy the pages, and the files that they link to, into a directory for mdBook
+    Stage { directory: PathBuf },
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let mut problems = Vec::new();
+    match Arguments::parse() {
+        Arguments::Stage { directory } => return site::stage(&Repository::read()?, &directory),
+        Arguments::Write => {
+            for (path, text) in reference::pages(&Repository::read()?).await? {
+                fs::write(&path, text).with_context(|| format!("cannot write {path}"))?;
+            }
+        }
+        Arguments::Check => {
+            let repository = Repository::read()?;
+            let stale = reference::pages(&repository).await?.into_iter().filter(|(path, text)| repository.text(path).ok() != Some(text));
+            problems.extend(stale.map(|(path, _)| format!("{path} is stale: run `make docs`")));
+        }
+    }
+    problems.extend(links::check(&Repository::read()?)?);
+    ensure!(problems.is_empty(), "the manual has {} problems:\n{}", problems.len(), problems.join("\n"));
+    Ok(())
+}
