@@ -128,7 +128,7 @@ bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-res
 	cargo build --workspace --release --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
 
-bench-compare: ## measure in turns with etcd, or with what WITH names (docs/PERFORMANCE.md)
+bench-compare: ## measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench
 	cargo build --workspace --release --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)

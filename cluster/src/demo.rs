@@ -270,7 +270,7 @@ impl Demo {
         let (kept, verifier) = (self.kept.display(), from_here(&self.binaries.path("proofline-verify")));
         print_line!("\nThe files are in {kept}. Open {kept}/{REPORT_FILE} in a browser, or change a byte yourself and run");
         print_line!("   {} {kept}/{SESSION_FILE} --policy {kept}/{POLICY_FILE}", verifier.display());
-        print_line!("Next: connect an agent of your own (docs/RELAY.md), or take the tour (docs/TOUR.md).");
+        print_line!("Next: connect an agent of your own (docs/guides/connect-an-agent.md), or take the tour (docs/start/tour.md).");
     }
 
     /// Verifies a file, and returns the exit code with the report about it.

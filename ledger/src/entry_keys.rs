@@ -1,4 +1,4 @@
-//! The keys that an entry carries, and the lineage edges of an event: docs/FORMATS.md, sections 17.3 and 17.5.
+//! The keys that an entry carries, and the lineage edges of an event: docs/reference/formats.md, sections 17.3 and 17.5.
 
 use proofline_proto::v1;
 use prost::Message as _;

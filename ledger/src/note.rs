@@ -1,4 +1,4 @@
-//! Reads a checkpoint far enough to tell whether the nodes of this ledger cosigned it: docs/FORMATS.md, section 7.
+//! Reads a checkpoint far enough to tell whether the nodes of this ledger cosigned it: docs/reference/formats.md, section 7.
 //!
 //! The verifier decides what a checkpoint proves to others. This module only prevents a note without enough cosignatures from being
 //! published.

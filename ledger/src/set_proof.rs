@@ -1,4 +1,4 @@
-//! One proof for several leaves of one tree: docs/FORMATS.md, section 17.2.
+//! One proof for several leaves of one tree: docs/reference/formats.md, section 17.2.
 
 use crate::hash::{ContentHash, Hash, TreeHash as _};
 use crate::store::StoreFault;

@@ -115,7 +115,7 @@ fn exit_code(done: Result<(), NodeError>) -> ExitCode {
 
 /// Re-executes this process with one malloc arena, unless the variable is already set. Only RocksDB uses that heap, and it allocates large
 /// blocks on some threads and frees them on others: with an arena for each thread, a third of a node's memory was lost to fragmentation
-/// (DECISIONS.md, "One heap arena"). Returns only when it does not re-execute.
+/// (docs/internals/decisions.md, "One heap arena"). Returns only when it does not re-execute.
 fn reexec_with_one_arena() -> io::Result<()> {
     let program = env::current_exe()?;
     // When a loader was named on the command line, the current executable is the loader.

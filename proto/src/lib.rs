@@ -1,6 +1,6 @@
 //! The Proofline API: message types, error reasons, and, with the `grpc` feature, the client and server stubs.
 //!
-//! This crate holds no decision logic. `docs/FORMATS.md` specifies what the messages mean and which bytes are hashed and signed. The types
+//! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean and which bytes are hashed and signed. The types
 //! are generated from this crate's `.proto` files.
 
 // The hidden modules are shared by the node and its clients, and are not a stable API.

@@ -3,7 +3,7 @@ import functools
 import pathlib
 import re
 
-PAGE = (pathlib.Path(__file__).resolve().parents[2] / "docs" / "FORMATS.md").read_text(encoding="utf-8")
+PAGE = (pathlib.Path(__file__).resolve().parents[2] / "docs" / "reference" / "formats.md").read_text(encoding="utf-8")
 
 U, F64, S, B, M = "varint", "fixed64", "string", "bytes", "message"
 SCALARS = {"u32": U, "u64": U, "uint64": U, "bool": U, "enum": U, "f64": F64, "string": S, "bytes": B}

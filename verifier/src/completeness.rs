@@ -1,6 +1,6 @@
 //! Completeness and lineage proofs: which entries carry a key, that none is omitted, and which other keys they link to.
 //!
-//! Implements docs/FORMATS.md section 17, from the keys of one entry to a paginated answer. Invariants: a list of entries is trusted only
+//! Implements docs/reference/formats.md section 17, from the keys of one entry to a paginated answer. Invariants: a list of entries is trusted only
 //! because a map that commits to it is in the log, under a checkpoint that the policy's quorum cosigned; the traversal of a query is
 //! recomputed from the entries, never taken from the answer. This module does not depend on how a ledger indexes its entries.
 

@@ -1,7 +1,7 @@
 //! Monitoring coverage of sessions, which distinguishes "nothing happened" from "no connector was watching".
 //!
 //! A connector reports coverage in the session itself: at the start, as periodic heartbeats, and at the end. Each report repeats the start
-//! time, so that a lost one leaves no gap. `docs/FORMATS.md` has the format.
+//! time, so that a lost one leaves no gap. `docs/reference/formats.md` has the format.
 
 use std::collections::BTreeMap;
 

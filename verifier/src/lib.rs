@@ -1,7 +1,7 @@
 //! Verifies Proofline evidence offline. It trusts neither the agent nor the ledger, only a policy file and cryptography.
 //!
 //! This crate verifies everything that a ledger exports, and defines the bytes that signatures cover. It opens no file, reads no clock,
-//! uses no network and shares no code with the ledger beyond the message types; formats and algorithms are those of `docs/FORMATS.md`.
+//! uses no network and shares no code with the ledger beyond the message types; formats and algorithms are those of `docs/reference/formats.md`.
 //!
 //! Invariants: evidence that is unreadable, or needs an unavailable key or version, is *undecided*; evidence that parses but contradicts
 //! itself, a signature or a root is *proven wrong* ([`Refusal::outcome`]). Sizes come from signed checkpoints alone. Every format has one

@@ -1,4 +1,4 @@
-//! Payloads: finds their data subject, and verifies content against a commitment. docs/FORMATS.md, section 20.
+//! Payloads: finds their data subject, and verifies content against a commitment. docs/reference/formats.md, section 20.
 
 use proofline_proto::v1;
 use thiserror::Error;

@@ -155,7 +155,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(HeldError::Rewritten { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "do not rely on this ledger, and tell its administrators (\"Two histories\" in docs/RUNBOOK.md). Keep the held file and the one next to it: \
+            "do not rely on this ledger, and tell its administrators (\"Two histories\" in docs/operating/runbook.md). Keep the held file and the one next to it: \
              together they prove that two histories were signed",
         );
     }

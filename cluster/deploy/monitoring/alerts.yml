@@ -1,4 +1,4 @@
-# Alerts for Proofline clusters. MONITORING.md explains each one under "Alerts".
+# Alerts for Proofline clusters. docs/operating/monitor.md explains each one under "Alerts".
 # critical: wake somebody. warning: it can wait until the morning.
 groups:
   - name: proofline-nodes
@@ -15,7 +15,7 @@ groups:
           description: >-
             Run `proofline cluster status`, and bring back a missing node. If all nodes run, check the network, the peer certificates, the
             clocks, and the latency of the disks. Delete nothing, and do not run `init`.
-          runbook: RUNBOOK.md#too-few-nodes-run
+          runbook: docs/operating/runbook.md#too-few-nodes-run
 
       # The node that reaches most voters speaks for the cluster. A cluster of one has no spare voter by choice.
       - alert: ProoflineNoSpareVoter
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the loss of one more node stops all writes"
           description: Restart and upgrade nothing. Run `proofline cluster status`, and bring back or replace the missing node.
-          runbook: MEMBERSHIP.md#replace-a-node
+          runbook: docs/operating/change-members.md#replace-a-node
 
       - alert: ProoflineNodeDown
         expr: up{job="proofline"} == 0
@@ -36,7 +36,7 @@ groups:
           description: >-
             Run `systemctl status proofline-node` there. If the node ended, look up its exit code before you restart it.
             If it runs, Prometheus shows the error on its page of targets.
-          runbook: RUNBOOK.md#a-node-ended
+          runbook: docs/operating/runbook.md#a-node-ended
 
       - alert: ProoflineNodeNotReady
         expr: proofline_ready == 0 and on (cluster) proofline_ready == 1
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs, but is not ready while others are"
           description: "https://{{ $labels.instance }}/readyz says why."
-          runbook: MONITORING.md#health
+          runbook: docs/operating/monitor.md#health
 
       # Nobody can call a node that is down, and that has an alert of its own.
       - alert: ProoflineNodeCannotCall
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot call {{ $value }} of the other nodes"
           description: Run `proofline cluster status` for the reason. Check names, firewalls and the peer certificate on that node.
-          runbook: DEPLOY.md#certificates
+          runbook: docs/operating/deploy.md#certificates
 
       # Restarting three nodes one by one causes at most three elections.
       - alert: ProoflineFrequentElections
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: elections keep interrupting writes"
           description: Look for nodes that restart, a slow disk or network, and a removed node that still runs.
-          runbook: MONITORING.md#alerts
+          runbook: docs/operating/monitor.md#alerts
 
       - alert: ProoflineNotScraped
         expr: absent(up{job="proofline", cluster!=""})
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: Prometheus has Proofline's alerts, but no nodes for them
           description: Name the scrape job `proofline`, and give its targets the label `cluster`.
-          runbook: MONITORING.md#set-up-prometheus
+          runbook: docs/operating/monitor.md#set-up-prometheus
 
   - name: proofline-log
     rules:
@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: nodes hold different states at the same Raft index"
           description: Run `proofline cluster status`, which names them. Stop the node that differs from the majority, and keep its directory.
-          runbook: RUNBOOK.md#nodes-differ
+          runbook: docs/operating/runbook.md#nodes-differ
 
       # Under load the checkpoint is always behind the tree, so compare it with what the tree had a while ago.
       - alert: ProoflineNothingPublished
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: new entries get no checkpoint, so nobody can read or prove them"
           description: Too few nodes cosign. Search the leader's log for `a node did not cosign`, which gives name and reason.
-          runbook: MONITORING.md#who-does-not-cosign
+          runbook: docs/operating/monitor.md#who-does-not-cosign
 
       # `for` is as long as the range, here and in the next two rules: one bad moment on a quiet cluster is then not enough.
       - alert: ProoflineNodeDoesNotCosign
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.cosigner }} cosigns no checkpoint"
           description: Restart no other node. Search the leader's log for `a node did not cosign`, which gives the reason.
-          runbook: MONITORING.md#who-does-not-cosign
+          runbook: docs/operating/monitor.md#who-does-not-cosign
 
       - alert: ProoflineWitnessDoesNotCosign
         expr: |
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the witness {{ $labels.witness }} cosigns no checkpoint"
           description: The leader's log gives the reason. If the witness has seen another tree or more entries, keep every disk as it is.
-          runbook: MEMBERSHIP.md#witnesses
+          runbook: docs/operating/change-members.md#witnesses
 
       - alert: ProoflineAppendsSlow
         expr: histogram_quantile(0.9, sum by (cluster, le) (rate(proofline_append_duration_seconds_bucket[5m]))) > 0.5
@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: one batch in ten takes about {{ $value | humanizeDuration }} or longer"
           description: Check the latency of the disks and between the nodes. If the inbox stays full, send fewer and larger batches.
-          runbook: MONITORING.md#alerts
+          runbook: docs/operating/monitor.md#alerts
 
       # No waiting: a collector whose quota is used up is told not to ask again until the next hour.
       - alert: ProoflineCollectorsThrottled
@@ -139,7 +139,7 @@ groups:
           description: >-
             The collector's error says which. QUOTA_EXCEEDED: look for a runaway agent, or register the collector with a higher limit.
             INBOX_FULL: send fewer and larger batches.
-          runbook: MONITORING.md#alerts
+          runbook: docs/operating/monitor.md#alerts
 
   - name: proofline-outlets
     rules:
@@ -151,7 +151,7 @@ groups:
           description: >-
             Run `proofline cluster outlet list --tenant '*'`, and do by hand at the receiver what was not delivered.
             This alert ends by itself, even if nobody did.
-          runbook: OUTLETS.md#what-each-answer-does
+          runbook: docs/guides/send-notifications.md#what-each-answer-does
 
       # The minimum, because a node that is cut off still counts what the others have delivered since.
       - alert: ProoflineOutletMessagesWait
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: messages to outlets are not delivered ({{ $value }} waiting)"
           description: Run `proofline cluster outlet list --tenant '*'`. Repair the receiver, and resume the outlet if it is paused or disabled.
-          runbook: OUTLETS.md#what-each-answer-does
+          runbook: docs/guides/send-notifications.md#what-each-answer-does
 
   - name: proofline-machines
     rules:
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
           description: Repair NTP on that machine. Beyond 5 s the node accepts no writes. It needs no restart.
-          runbook: RUNBOOK.md#clocks
+          runbook: docs/operating/runbook.md#clocks
 
       - alert: ProoflineCertificateEndsSoon
         expr: proofline_certificate_ends_seconds < 14 * 86400
@@ -183,7 +183,7 @@ groups:
             {{ $labels.cluster }}: the {{ $labels.certificate }} certificate of {{ $labels.instance }}
             {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}
           description: Renew it with `proofline ca renew`, or replace its file. The node needs no restart.
-          runbook: DEPLOY.md#rotate-certificates
+          runbook: docs/operating/deploy.md#rotate-certificates
 
       - alert: ProoflineCertificateEndsNow
         expr: proofline_certificate_ends_seconds < 86400
@@ -198,7 +198,7 @@ groups:
         annotations: &disk
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} has {{ $value | humanize1024 }}B left on its data disk"
           description: Grow the disk, or make room outside the data directory. Delete nothing in it. The node ends when the disk is full.
-          runbook: RUNBOOK.md#disk
+          runbook: docs/operating/runbook.md#disk
 
       - alert: ProoflineDiskAlmostFull
         expr: proofline_disk_free_bytes < 1024^3

@@ -19,7 +19,7 @@ use crate::{
     schedule::{Fault, Planned},
 };
 
-/// Exit codes by which a node says that its disk is not what it left: docs/RUNBOOK.md.
+/// Exit codes by which a node says that its disk is not what it left: docs/operating/runbook.md.
 pub(super) const NOTICED: [i32; 3] = [10, 11, 12];
 /// How long a node may take to verify its disk.
 const VERIFIED_WITHIN: Duration = Duration::from_secs(30);

@@ -17,7 +17,7 @@ use crate::{
     schedule::Planned,
 };
 
-/// What a node says that could not write: docs/RUNBOOK.md.
+/// What a node says that could not write: docs/operating/runbook.md.
 const DISK_FAILED: i32 = 13;
 /// How long after its disk has free space again a node may still exit because of a failed write.
 const NOTICED_LATE: Duration = Duration::from_secs(1);

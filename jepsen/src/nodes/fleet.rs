@@ -38,7 +38,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// How often memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
-/// Exit codes after which a node is restarted, as docs/RUNBOOK.md says: the disk failed, and has free space again.
+/// Exit codes after which a node is restarted, as docs/operating/runbook.md says: the disk failed, and has free space again.
 const MAY_START_AGAIN: [i32; 1] = [13];
 
 /// Whether a node founds the cluster or joins it.

@@ -30,7 +30,7 @@ struct PageCommand {
 
 /// The commands below a heading, block by block.
 fn blocks(heading: &str) -> Vec<Vec<PageCommand>> {
-    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../docs/JOINING.md");
+    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../docs/operating/set-up-a-cluster.md");
     let page = fs::read_to_string(page).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap_or_else(|| panic!("no section {heading:?}"));
     let line = |line: &str| line.split_once('$').map(|(who, typed)| PageCommand { who: who.to_owned(), typed: typed.trim().to_owned() });

@@ -87,21 +87,21 @@ fn needed(action: &Action) -> (&'static str, usize) {
 
 #[test]
 fn the_verifier_and_the_formats_ask_for_the_same_signers() {
-    let rows = signers_in("FORMATS.md", "\n### 6.3 ");
+    let rows = signers_in("reference/formats.md", "\n### 6.3 ");
     let each = rows.iter().flat_map(|(names, role, signers)| names.split(", ").map(move |name| (name, (role.as_str(), *signers))));
     let said: BTreeMap<&str, (&str, usize)> = each.collect();
     let commands = every_command();
-    assert_eq!(said.len(), commands.len(), "docs/FORMATS.md, section 6.3, has every command and no other");
+    assert_eq!(said.len(), commands.len(), "docs/reference/formats.md, section 6.3, has every command and no other");
     for Sample { message, action, .. } in commands {
         let (name, SignerRequirement { role, signers }) = (message.name(), spec_of(&action).authority);
         assert_eq!(command_authority(&action), (role, signers), "{name}: the verifier (left) asks for others than the ledger (right)");
-        assert_eq!(said.get(name), Some(&needed(&action)), "{name}: docs/FORMATS.md, section 6.3, (left) and the ledger (right)");
+        assert_eq!(said.get(name), Some(&needed(&action)), "{name}: docs/reference/formats.md, section 6.3, (left) and the ledger (right)");
     }
 }
 
 #[test]
 fn the_page_on_roles_says_who_signs() {
-    let rows = signers_in("ROLES.md", "\n## Commands and signers\n");
+    let rows = signers_in("operating/grant-access.md", "\n## Commands and signers\n");
     // It also depends on the agent's state, which the command table does not know.
     let row = |called: &str| rows.iter().find(|(names, ..)| !names.contains(", when ") && names.contains(&format!("`{called}`")));
     for Sample { field, action, .. } in every_command() {
@@ -109,7 +109,7 @@ fn the_page_on_roles_says_who_signs() {
         let called = CALLED.iter().find(|(name, _)| *name == field.name()).map_or(own, |(_, called)| (*called).to_owned());
         let group = called.split(' ').next().unwrap();
         let (_, role, signers) = row(&called).or_else(|| row(group)).or_else(|| row("proofline")).unwrap();
-        assert_eq!((role.as_str(), *signers), needed(&action), "{called}: docs/ROLES.md (left) and the ledger (right)");
+        assert_eq!((role.as_str(), *signers), needed(&action), "{called}: docs/operating/grant-access.md (left) and the ledger (right)");
     }
 }
 

@@ -1,4 +1,4 @@
-//! State commitments, accesses, and answers that are checked here by the words of docs/FORMATS.md, section 17.
+//! State commitments, accesses, and answers that are checked here by the words of docs/reference/formats.md, section 17.
 
 use std::collections::{BTreeMap, BTreeSet};
 

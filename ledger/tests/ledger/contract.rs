@@ -1,4 +1,4 @@
-//! What docs/FORMATS.md says of events and commands is what the contract says.
+//! What docs/reference/formats.md says of events and commands is what the contract says.
 
 use std::collections::BTreeSet;
 
@@ -84,7 +84,7 @@ fn laid_out(name: &str, parts: impl Iterator<Item = String>) -> String {
 }
 
 fn page() -> String {
-    std::fs::read_to_string(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/FORMATS.md").unwrap()
+    std::fs::read_to_string(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/reference/formats.md").unwrap()
 }
 
 #[test]
@@ -92,12 +92,12 @@ fn the_page_on_formats_lists_every_field_of_an_event() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let lines = Types::of(pool.get_message_by_name("proofline.v1.Event").unwrap()).lines();
     let page = page();
-    assert!(page.contains(&format!("```\n{lines}```")), "docs/FORMATS.md, section 6.4, should list:\n```\n{lines}```");
+    assert!(page.contains(&format!("```\n{lines}```")), "docs/reference/formats.md, section 6.4, should list:\n```\n{lines}```");
 }
 
 /// Returns what the page lists behind the name of a message: the rest of its line, and the indented lines below.
 fn listed<'a>(page: &'a str, message: &str) -> Vec<&'a str> {
-    let (_, listed) = page.split_once(&format!("\n{message} ")).unwrap_or_else(|| panic!("docs/FORMATS.md does not list {message}"));
+    let (_, listed) = page.split_once(&format!("\n{message} ")).unwrap_or_else(|| panic!("docs/reference/formats.md does not list {message}"));
     let mut lines = listed.lines();
     let first = lines.next();
     first.into_iter().chain(lines.take_while(|line| line.starts_with(' '))).collect()
@@ -110,11 +110,11 @@ fn the_page_on_formats_lists_every_command_and_its_fields() {
     for command in pool.get_message_by_name("proofline.v1.Command").unwrap().fields() {
         let Kind::Message(message) = command.kind() else { panic!("{} is no message", command.name()) };
         let name = message.name();
-        assert!(commands.contains(&format!(" {} {name}   ", command.number())), "docs/FORMATS.md, section 6, lacks {name} in Command");
+        assert!(commands.contains(&format!(" {} {name}   ", command.number())), "docs/reference/formats.md, section 6, lacks {name} in Command");
         let fields = listed(&page, name).join("   ");
         for field in message.fields() {
             let entry = format!("{} {}: ", field.number(), field.name());
-            assert!(fields.contains(&entry), "docs/FORMATS.md, section 6, lacks {entry:?} in {name}");
+            assert!(fields.contains(&entry), "docs/reference/formats.md, section 6, lacks {entry:?} in {name}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::config::ConfigSource;
     name = "proofline-node",
     version,
     about = "One node of a Proofline ledger",
-    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log continued without this node.\ndocs/RUNBOOK.md says what to do after each."
+    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log continued without this node.\ndocs/operating/runbook.md says what to do after each."
 )]
 pub struct Cli {
     /// The subcommand.
@@ -39,7 +39,7 @@ pub enum Command {
         source: ConfigSource,
     },
     /// Serve a log that has ended, read-only and without Raft
-    #[command(after_help = "Example:\n  proofline-node serve-log --config log-0.toml\n\ndocs/LOGS.md describes the file.")]
+    #[command(after_help = "Example:\n  proofline-node serve-log --config log-0.toml\n\ndocs/operating/end-a-log.md describes the file.")]
     ServeLog {
         /// Configuration file of this server (TOML)
         #[arg(long, value_name = "FILE")]
@@ -53,7 +53,7 @@ pub enum Command {
         subcommand,
         after_help = "Example:\n  proofline-node recover plan --config node-1.toml --profile auditor.toml --reason 'fire in rack 2' --out plan\n  \
                       proofline cluster logs sign plan/order --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
-                      proofline-node recover begin --config node-1.toml --plan plan\n\ndocs/LOGS.md has all steps."
+                      proofline-node recover begin --config node-1.toml --plan plan\n\ndocs/operating/end-a-log.md has all steps."
     )]
     Recover(RecoverCommand),
 }

@@ -1,4 +1,4 @@
-//! Derives an entry's index keys and lineage edges: docs/FORMATS.md, sections 17.3 and 17.5.
+//! Derives an entry's index keys and lineage edges: docs/reference/formats.md, sections 17.3 and 17.5.
 
 use std::collections::BTreeSet;
 

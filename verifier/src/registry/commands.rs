@@ -1,4 +1,4 @@
-//! The verifier's table of commands. Written from docs/FORMATS.md, sections 6.3 and 17.3, independently of the ledger's table.
+//! The verifier's table of commands. Written from docs/reference/formats.md, sections 6.3 and 17.3, independently of the ledger's table.
 
 use proofline_proto::v1::{self, command::Action};
 

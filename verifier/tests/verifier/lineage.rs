@@ -1,4 +1,4 @@
-//! A node small enough to see through: it answers questions as docs/FORMATS.md section 17 says, recomputing everything each time.
+//! A node small enough to see through: it answers questions as docs/reference/formats.md section 17 says, recomputing everything each time.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -193,7 +193,7 @@ fn the_vectors_on_disk_are_the_generated_ones() {
     }
 }
 
-/// It is made from `docs/FORMATS.md` alone. Needs Python, and PyPI the first time.
+/// It is made from `docs/reference/formats.md` alone. Needs Python, and PyPI the first time.
 #[test]
 fn a_verifier_in_another_language_says_the_same_of_every_vector() {
     let output = Command::new(directory().join("../interop/run.sh")).output().unwrap();

@@ -22,7 +22,7 @@ const SHIPPED: [(&str, &str); 4] = [
 
 /// The tools that are known, by name.
 ///
-/// The form is in `docs/TOOLS.md`. Maps that were written for the first release read as they did.
+/// The form is in `docs/guides/map-tools.md`. Maps that were written for the first release read as they did.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ToolMap {

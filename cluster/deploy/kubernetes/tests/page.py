@@ -1,9 +1,9 @@
-"""Reads the commands of docs/KUBERNETES.md."""
+"""Reads the commands of docs/operating/run-on-kubernetes.md."""
 
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).parents[4] / "docs/KUBERNETES.md"
+PAGE = Path(__file__).parents[4] / "docs/operating/run-on-kubernetes.md"
 
 # Who types what.
 Block = list[tuple[str, str]]

@@ -1,4 +1,4 @@
-"""Follows docs/KUBERNETES.md. The tests share one ledger, and each leaves it with three ready nodes."""
+"""Follows docs/operating/run-on-kubernetes.md. The tests share one ledger, and each leaves it with three ready nodes."""
 
 import json
 import subprocess

@@ -19,7 +19,7 @@ def test_the_rules_pass_their_unit_tests():
 
 
 def test_the_page_has_a_row_for_each_alert_with_its_severity_and_waiting_time():
-    rows = re.findall(r"^\| `(Proofline\w+)` \| (\w+) \| ([^|]+) \|", (DOCS / "MONITORING.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| `(Proofline\w+)` \| (\w+) \| ([^|]+) \|", (DOCS / "operating/monitor.md").read_text(), re.MULTILINE)
     shipped = [(name, rule["labels"]["severity"], rule.get("for", "at once").replace("m", " min")) for name, rule in RULES.items()]
     assert sorted(rows) == sorted(shipped)
 

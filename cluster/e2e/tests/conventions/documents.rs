@@ -11,20 +11,20 @@ use crate::workspace::root;
 
 #[test]
 fn the_page_on_errors_lists_every_reason_and_no_other() {
-    let page = fs::read_to_string(root().join("docs/ERRORS.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/errors.md")).unwrap();
     let first_cells = page.lines().filter_map(|row| row.strip_prefix("| `")?.split("` |").next());
     let listed: BTreeSet<&str> = first_cells.flat_map(|cell| cell.split("`, `")).collect();
     let declared: BTreeSet<&str> = Reason::ALL.iter().map(|reason| reason.as_str()).collect();
-    assert_eq!(listed, declared, "docs/ERRORS.md (left) and proto/src/reason.rs (right) differ");
+    assert_eq!(listed, declared, "docs/reference/errors.md (left) and proto/src/reason.rs (right) differ");
 }
 
 #[test]
 fn the_page_for_collectors_names_every_value_of_a_refusal() {
-    let page = fs::read_to_string(root().join("docs/COLLECTORS.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/guides/write-a-collector.md")).unwrap();
     let source = fs::read_to_string(root().join("node/src/api/grpc/status.rs")).unwrap();
     let names: BTreeSet<&str> = source.split(".with(\"").skip(1).map(|rest| rest.split('"').next().unwrap()).collect();
     let missing: Vec<_> = names.iter().filter(|name| !page.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty() && names.len() > 10, "values that COLLECTORS.md does not name: {missing:?} of {names:?}");
+    assert!(missing.is_empty() && names.len() > 10, "values that docs/guides/write-a-collector.md does not name: {missing:?} of {names:?}");
 }
 
 /// Constants of `limits.rs` that users do not meet as a limit.
@@ -33,11 +33,11 @@ const NO_LIMITS: [&str; 3] = ["APPLY_VERSION", "APPLY_VERSION_FINAL", "SESSION_C
 #[test]
 fn the_page_on_limits_says_what_the_code_says() {
     let source = fs::read_to_string(root().join("ledger/src/limits.rs")).unwrap();
-    let page = fs::read_to_string(root().join("docs/LIMITS.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/limits.md")).unwrap();
     let code: BTreeMap<&str, u64> = source.lines().filter_map(constant).filter(|(name, _)| !NO_LIMITS.contains(name)).collect();
     let said: BTreeMap<&str, u64> = page.lines().filter_map(row_of_a_limit).collect();
     assert!(code.len() > 50, "the constants are found: {code:?}");
-    assert_eq!(said, code, "docs/LIMITS.md (left) and ledger/src/limits.rs (right) differ");
+    assert_eq!(said, code, "docs/reference/limits.md (left) and ledger/src/limits.rs (right) differ");
 }
 
 /// Reads a constant whose value is a product, or a number that is shifted.

@@ -1,4 +1,4 @@
-//! The night drill of docs/RESPONSE.md: from a rule's own containment to evidence that anybody can check, by a responder of one
+//! The night drill of docs/guides/respond.md: from a rule's own containment to evidence that anybody can check, by a responder of one
 //! tenant with the command line alone, while a sub-agent goes on whatever the verdict is.
 
 use std::{

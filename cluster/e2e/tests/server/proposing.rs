@@ -163,7 +163,7 @@ async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
 
 /// The gateway in shell, as the page for collectors has it.
 fn in_shell() -> String {
-    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/COLLECTORS.md");
+    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/guides/write-a-collector.md");
     let page = fs::read_to_string(page).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("In a shell")).unwrap();
     section.split("```sh\n").nth(1).unwrap().split("```").next().unwrap().to_owned()

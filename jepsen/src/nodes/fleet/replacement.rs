@@ -1,4 +1,4 @@
-//! Replaces nodes as docs/MEMBERSHIP.md describes. A node is never repaired.
+//! Replaces nodes as docs/operating/change-members.md describes. A node is never repaired.
 
 use std::{
     fs,

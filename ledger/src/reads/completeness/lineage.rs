@@ -1,4 +1,4 @@
-//! Executes a lineage query over the key lists, page by page: docs/FORMATS.md, sections 17.5 and 17.6.
+//! Executes a lineage query over the key lists, page by page: docs/reference/formats.md, sections 17.5 and 17.6.
 //!
 //! Invariants: a page is full before the next one starts, and holds everything needed to verify it. Memory is bounded by the visited states
 //! plus one page.

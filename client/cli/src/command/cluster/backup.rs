@@ -28,7 +28,7 @@ const NAMED_MAX: usize = 10;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  proofline cluster backup /srv/backup --purpose nightly\n  proofline cluster backup /srv/backup --check\n\n\
-                        docs/BACKUP.md says how to restore it."
+                        docs/operating/back-up.md says how to restore it."
 )]
 pub(crate) struct BackupArguments {
     /// Directory of the backup, created if missing

@@ -61,7 +61,7 @@ fn acts() -> String {
 /// `UPDATE_DOCS=1` writes the tables into the page.
 #[test]
 fn the_page_on_traces_has_the_tables_of_the_code() {
-    let path = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../../docs/TRACES.md");
+    let path = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../../docs/guides/import-traces.md");
     let mut page = fs::read_to_string(&path).unwrap();
     for (name, table) in [("acts", acts()), ("fields", fields())] {
         let begins = format!("{BEGINS}{name} -->\n");
@@ -70,7 +70,7 @@ fn the_page_on_traces_has_the_tables_of_the_code() {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             page.replace_range(from..to.min(page.len()), &table);
         }
-        assert!(page[from..].starts_with(&table), "docs/TRACES.md differs from the table of {name}; UPDATE_DOCS=1 writes it");
+        assert!(page[from..].starts_with(&table), "docs/guides/import-traces.md differs from the table of {name}; UPDATE_DOCS=1 writes it");
     }
     fs::write(path, page).unwrap();
 }

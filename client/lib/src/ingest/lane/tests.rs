@@ -110,7 +110,7 @@ fn vectors() -> String {
 /// `UPDATE_DOCS=1` writes them into the page.
 #[test]
 fn the_page_for_collectors_has_the_vectors_of_the_code() {
-    let path = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/COLLECTORS.md");
+    let path = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/guides/write-a-collector.md");
     let (page, vectors) = (std::fs::read_to_string(&path).unwrap(), vectors());
     let (before, behind) = page.split_once("<!-- from the code: vectors -->\n").unwrap();
     let (_, behind) = behind.split_once("\n\n").unwrap_or((behind, ""));
@@ -118,6 +118,6 @@ fn the_page_for_collectors_has_the_vectors_of_the_code() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, fresh).unwrap();
     } else {
-        assert!(page == fresh, "docs/COLLECTORS.md has other vectors; UPDATE_DOCS=1 writes them");
+        assert!(page == fresh, "docs/guides/write-a-collector.md has other vectors; UPDATE_DOCS=1 writes them");
     }
 }
