@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks lint-outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
+.PHONY: docs docs-check rustdoc help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks lint-outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -31,7 +31,7 @@ demo: build ## three nodes, an agent incident, proofs verified offline, a forger
 	$(CARGO_TARGET_DIR)/debug/proofline-cluster demo
 
 build-tests: setup
-	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
+	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-docs --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
 
 # Half of the tests wait for clusters most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
@@ -43,6 +43,16 @@ fmt: ## check the formatting
 
 clippy: setup ## lint everything, warnings are errors
 	cargo clippy --workspace --all-targets --test released -- -D warnings
+
+docs: setup ## generate docs/reference, check all links, and build the site in $CARGO_TARGET_DIR/site
+	cargo build $(PROGRAMS) --bin proofline-docs
+	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh write
+
+docs-check: build-tests ## fail if a generated page is stale, a link is broken, or the site does not build
+	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh check
+
+rustdoc: setup ## document the crates, warnings are errors
+	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --no-deps --exclude 'proofline-*-planted'
 
 wasm: setup ## build proofline-verify.html, the verifier for browsers
 	verifier/page/build.sh debug
@@ -79,7 +89,7 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, the package
+check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, the package, the manual
 	.ci/check.sh
 
 released: build-tests ## try what the releases left in a directory with today's programs (FROM=DIRECTORY)

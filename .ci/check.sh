@@ -32,13 +32,14 @@ begin_in_spare_time build-tests
 "${make[@]}" "${built[@]}" browser package-test
 finish
 
-# Cargo keeps its lock until the first test runs. What is left over at the end should be clippy, which uses every processor.
+# Cargo keeps its lock until the first test runs. What is left over at the end should be the lints, which use every processor.
 exec 3< <("${make[@]}" --assume-old=build-tests test)
 tests=$!
 while IFS= read -r line <&3; do
   printf '%s\n' "$line"
-  if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time alone clippy; fi
+  if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time alone clippy rustdoc; fi
 done
 wait "$tests"
 [ -n "$spare" ] || { echo "check: no test ran" >&2; exit 1; }
+"${make[@]}" --assume-old=build-tests docs-check
 finish

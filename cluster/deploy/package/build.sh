@@ -44,7 +44,7 @@ install -D -m 644 -t "$root/usr/share/proofline/monitoring" "$sources"/cluster/d
 install -D -m 644 -t "$root/usr/share/proofline/kubernetes" "$sources"/cluster/deploy/kubernetes/*.yaml
 (cd "$programs" && sha256sum proofline-verify.html) >"$out/proofline-verify.html.sha256"
 # Pages link to each other and to a few other files, so all of them keep their places.
-for document in "$sources"/*.md "$sources"/{docs,jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \
+for document in "$sources"/*.md "$sources"/{docs,docs/{start,guides,operating,reference,internals},jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \
   "$sources"/cluster/deploy/receivers/{revoke-tokens.js,rsyslog.conf} \
   "$sources"/client/lib/examples/gateway.rs "$sources"/client/relay/openapi.yaml "$sources"/verifier/src/control/table.tsv; do
   install -D -m 644 "$document" "$root/usr/share/doc/proofline/${document#"$sources"/}"

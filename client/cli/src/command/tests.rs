@@ -13,27 +13,14 @@ fn parse(line: &str) -> Result<Arguments, String> {
     Arguments::from_line(Arguments::command(), line.split_whitespace()).map_err(|error| error.to_string())
 }
 
-/// Renders the help of a command and its subcommands.
-fn help(command: &mut clap::Command, path: &str, out: &mut String) {
-    let path = format!("{path} {}", command.get_name()).trim().to_owned();
-    out.push_str(&format!("=== {path}\n{}\n", command.clone().term_width(110).render_help()));
-    let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).filter(|name| name != "help").collect();
-    for name in below {
-        help(command.find_subcommand_mut(&name).unwrap(), &path, out);
-    }
-}
+
 
 #[test]
 fn the_arguments_are_consistent() {
     program().debug_assert();
 }
 
-#[test]
-fn the_help_is_this() {
-    let mut out = String::new();
-    help(&mut Arguments::command().mut_args(|argument| argument.hide_env(true)), "", &mut out);
-    insta::assert_snapshot!(out);
-}
+
 
 #[test]
 fn every_command_that_does_something_has_an_example() {

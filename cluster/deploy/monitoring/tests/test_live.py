@@ -145,5 +145,5 @@ def test_the_page_lists_what_nodes_export_and_the_files_use_nothing_else(prometh
         return {re.sub(r"_(bucket|count|sum)$", "", name) for name in re.findall(r"\bproofline_\w+", text)}
 
     exported = metrics(" ".join(prometheus.get("label/__name__/values")))
-    assert metrics((DIRECTORY / "../../../docs/operating/monitor.md").read_text()) == exported
+    assert metrics((DIRECTORY / "../../../docs/reference/metrics.md").read_text().split("## Relay")[0]) == exported
     assert metrics((DIRECTORY / "alerts.yml").read_text() + str(DASHBOARD)) <= exported

@@ -75,6 +75,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     ("proofline-witness", &["proofline-client", "proofline-proto", "proofline-verifier"], &[]),
     ("proofline-cluster", LIBRARIES, &[]),
+    ("proofline-docs", &["proofline-cluster", "proofline-proto", "proofline-verifier", "proofline-views"], &[]),
     ("proofline-e2e", &[], LIBRARIES),
     ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
     (
