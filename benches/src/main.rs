@@ -180,7 +180,7 @@ enum Command {
     },
 }
 
-/// On one thread, whoever is measured: what is called together leaves together.
+/// Single-threaded for every system measured, so that calls made together are sent together.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     match Cli::parse().command {

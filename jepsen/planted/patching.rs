@@ -11,8 +11,8 @@
 //! +a line that comes
 //! ```
 //!
-//! The lines that stay and go must be in the file together, exactly once. So whoever changes the shipped sources where a bug comes
-//! in is told by the build, and no bug gets lost.
+//! The kept and removed lines must occur together in the file exactly once. So a change to the shipped sources at such a spot fails the
+//! build, and no bug is lost.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,7 @@ pub(crate) fn without_tests(source: &str) -> &str {
     source.split_once("\nmod tests").and_then(|(before, _)| before.rsplit_once("#[cfg(test)]")).map_or(source, |(code, _)| code)
 }
 
-/// Returns the root of a crate without its description and its inner attributes, which may not stand in what is included.
+/// Returns a crate root without its doc comment and inner attributes, which `include!` does not allow.
 pub(crate) fn without_head(root: &str) -> String {
     let mut goes_on = false;
     let body = root.lines().skip_while(|line| {

@@ -64,7 +64,7 @@ impl FaultOutcome {
         Self { installed: Installed::Indeterminate, evidence: FaultEvidence::new(), story: why.into() }
     }
 
-    /// Returns what was counted, for people.
+    /// Returns the counts as text.
     #[must_use]
     pub fn summary(&self) -> String {
         let mut text = String::new();

@@ -34,9 +34,9 @@ impl Port {
 /// One direction between two ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Link {
-    /// Who sends.
+    /// The sender.
     pub from: Port,
-    /// Who receives.
+    /// The receiver.
     pub to: Port,
 }
 

@@ -15,7 +15,7 @@ pub enum ProgramError {
     Missing {
         /// The program.
         program: String,
-        /// Who ships it.
+        /// The Debian package that provides it.
         package: &'static str,
         /// What the system said.
         source: io::Error,

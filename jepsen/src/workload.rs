@@ -85,7 +85,7 @@ pub struct WorkloadConfig {
     pub prefix: String,
     /// Name of the log.
     pub origin: String,
-    /// Whose events they are.
+    /// The tenant of the events.
     pub tenant: String,
     /// Nodes, in the order of the profiles' endpoints.
     pub nodes: Vec<NodeId>,
@@ -93,7 +93,7 @@ pub struct WorkloadConfig {
     pub auditor: PathBuf,
     /// A profile that may submit commands.
     pub admin: PathBuf,
-    /// Who appends.
+    /// The collectors.
     pub collectors: Vec<CollectorIdentity>,
     /// Key files of the operators `alice`, `rita` and `sam`: a registrar and two responders.
     pub operators: [(String, PathBuf); 3],

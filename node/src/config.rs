@@ -330,7 +330,7 @@ impl Config {
         Ok(config)
     }
 
-    /// A node with another log key would publish what nobody can verify. Its own key may have been registered later.
+    /// A node with another log key would publish unverifiable checkpoints. Its own key may have been registered later.
     fn check_keys(&self) -> Result<(), ConfigError> {
         if let LogKey::Here(key) = &self.log_key
             && self.genesis.log_public_key != key.verifying_key().as_bytes()

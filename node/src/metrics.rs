@@ -93,10 +93,18 @@ impl Default for Metrics {
         let of = &mut registry;
         of.register("start_time_seconds", "Unix time at which this node started", ConstGauge::new(unix_ns() / 1_000_000_000));
         let append_duration = Histogram::new(exponential_buckets(0.001, 2.0, 15));
-        of.register("append_duration_seconds", "Time from the arrival of a batch at this node to its acknowledgement; buckets double from 1 ms to 16.384 s", append_duration.clone());
+        of.register(
+            "append_duration_seconds",
+            "Time from the arrival of a batch at this node to its acknowledgement; buckets double from 1 ms to 16.384 s",
+            append_duration.clone(),
+        );
         let made = Self {
             append_duration,
-            append_requests: new(of, "append_requests", "Batches answered, by gRPC `code`; includes streams, lanes that could not be opened, and early refusals"),
+            append_requests: new(
+                of,
+                "append_requests",
+                "Batches answered, by gRPC `code`; includes streams, lanes that could not be opened, and early refusals",
+            ),
             events: new(of, "events_acknowledged", "Events in acknowledged batches; a retried batch counts again"),
             outlet_deliveries: new(of, "outlet_deliveries", "Messages whose delivery this node recorded as leader, by `result`"),
             outlet_attempts_failed: new(of, "outlet_attempts_failed", "Failed attempts that are retried"),
@@ -111,7 +119,11 @@ impl Default for Metrics {
             },
             witnesses: CosignatureCounters {
                 label: "witness",
-                counts: new(of, "witness_answers", "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, not_cosigned)"),
+                counts: new(
+                    of,
+                    "witness_answers",
+                    "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, not_cosigned)",
+                ),
             },
             payloads_refused_full: new(of, "payloads_refused_full", "Payloads that this node refused for lack of disk space"),
             keys: new(of, "keys", "Keys by which entries can be found"),

@@ -59,7 +59,7 @@ struct Claims {
     /// What some providers call `scope`.
     #[serde(default)]
     scp: ScopeList,
-    /// Who acts for whom: then the token was exchanged for another one.
+    /// The delegation chain, present if the token was exchanged.
     act: Option<serde_json::Value>,
     cnf: Option<Confirmation>,
 }

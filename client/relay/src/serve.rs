@@ -154,7 +154,7 @@ async fn serve(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-        // What a caller did to its connection concerns nobody else.
+        // A failed connection affects no other caller.
         _ = serving.as_mut() => return,
         () = stop.cancelled() => (),
     }

@@ -41,7 +41,7 @@ pub(crate) struct SessionMonitor {
 #[derive(Clone, Copy, Debug, Default)]
 struct ExporterState {
     last_message_s: u64,
-    /// What the disk knows.
+    /// The persisted state.
     persisted_s: u64,
     /// It sends something also when no agent does anything.
     sends_heartbeats: bool,
@@ -143,7 +143,7 @@ impl SessionMonitor {
             let heard_s = process.last_message_s;
             let is_lost = process.sends_heartbeats && now_s.saturating_sub(heard_s) >= silent_after_s;
             if !is_lost && session.by.as_ref().is_none_or(|by| by.agent.is_none()) {
-                // One call of nobody known: there is nothing more to watch.
+                // A single call without a known session needs no monitoring.
                 return false;
             }
             let Some(state) = session.next(process, now_s, silent_after_s) else { return true };
@@ -222,7 +222,7 @@ mod tests {
         event(at_s, Body::ActionIntent(v1::ActionIntent::default()))
     }
 
-    /// Returns what is said: since when, as of when, how it goes on; in seconds.
+    /// Returns the reported start, observation time and next interval, in seconds.
     fn said(watching: &mut SessionMonitor, now_s: u64) -> Vec<(u64, u64, WatchState)> {
         let (said, _) = watching.due_reports("billing", now_s, SILENT_S, |_| false);
         said.iter().map(|it| (it.watch.since_unix_ns / NS_PER_S, it.at_unix_ns / NS_PER_S, it.watch.state)).collect()

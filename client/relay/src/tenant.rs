@@ -162,7 +162,7 @@ impl Tenant {
             // The lanes are another relay's now.
             return Err(stale).with_context(|| format!("tenant {:?}", self.id));
         }
-        // Lanes with calls that still run stay as they are: the next start goes on with them.
+        // Lanes with running calls are left alone: the next start resumes them.
         if !matches!(tokio::time::timeout(SHUTDOWN_TIMEOUT, self.proposer.clone().close()).await, Ok(Ok(()))) {
             tracing::warn!(tenant = self.id, "some events are not in the ledger yet; the next start sends them");
         }

@@ -10,7 +10,8 @@ pub(crate) struct Repository(BTreeMap<String, Option<String>>);
 
 impl Repository {
     pub(crate) fn read() -> Result<Self> {
-        let listing = Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard"]).output().context("cannot run git")?;
+        let listing =
+            Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard"]).output().context("cannot run git")?;
         ensure!(listing.status.success(), "git ls-files failed: {}", String::from_utf8_lossy(&listing.stderr));
         let mut files = BTreeMap::new();
         for path in String::from_utf8(listing.stdout)?.lines() {

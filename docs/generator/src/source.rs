@@ -10,7 +10,10 @@ pub(crate) fn items(repository: &Repository, path: &str) -> Result<Vec<Item>> {
 }
 
 pub(crate) fn constants(repository: &Repository, path: &str) -> Result<Vec<ItemConst>> {
-    Ok(items(repository, path)?.into_iter().filter_map(|item| if let Item::Const(constant) = item { Some(constant) } else { None }).collect())
+    Ok(items(repository, path)?
+        .into_iter()
+        .filter_map(|item| if let Item::Const(constant) = item { Some(constant) } else { None })
+        .collect())
 }
 
 /// Returns the doc comment of the item `name`, which must have one.

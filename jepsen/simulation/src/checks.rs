@@ -52,7 +52,7 @@ pub struct FinalState {
     pub nodes: Vec<NodeState>,
     /// Those that did not, and why: damage that they detected, or their replacement.
     pub absent: Vec<(NodeId, String)>,
-    /// Whose signatures count: a checkpoint must meet one of them. The second and later ones are for nodes that joined.
+    /// The trust policies, of which a checkpoint must meet one. The later ones cover nodes that joined.
     pub policies: Vec<Policy>,
 }
 

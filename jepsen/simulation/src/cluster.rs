@@ -47,7 +47,7 @@ pub enum SimulatedBug {
     AnnouncedBeforeOwnSync,
     /// A vote is kept in memory only.
     VoteNotPersisted,
-    /// Who installs a snapshot forgets which batches there were.
+    /// A node that installs a snapshot loses the earlier batches.
     SnapshotForgetsBatches,
     /// The log is purged while the snapshot that replaces it is still being installed.
     CutBeforeInstalled,

@@ -42,7 +42,7 @@ pub enum FileClass {
     HighWater,
     /// What this node has cosigned.
     SignedTree,
-    /// Whose directory it is.
+    /// The node that owns the directory.
     Identity,
     /// Which state and snapshot are in use.
     StatePointer,
@@ -229,8 +229,8 @@ impl NodeLane<'_> {
         Ok(DamageOutcome::Ended(code))
     }
 
-    /// Damages the Raft log of one node, the state of the next and the high-water file of the third, by lot who is which. Each
-    /// must stop or serve truly. Whoever stopped at once has promised nothing since: it gets its whole disk back as it was.
+    /// Damages the Raft log of one random node, the state of another and the high-water file of the third. Each must stop or serve correct
+    /// data. A node that stopped at once has acknowledged nothing since, so its disk is restored.
     pub(super) async fn damage_each_elsewhere(&mut self, planned: &Planned) -> Result<FaultOutcome> {
         let mut random = Random::of(planned.lot, "helix");
         let (places, mut damaged) = (self.fleet.places(), self.fleet.voters());

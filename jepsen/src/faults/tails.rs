@@ -17,9 +17,9 @@ use crate::{nodes::Place, random::Random, schedule::Planned};
 const LOST_PERCENT: (u64, u64) = (10, 50);
 
 impl NodeLane<'_> {
-    /// Kills all nodes, cuts the ends off the Raft logs of `targets`, and starts those: each must stop, because it lacks what it
-    /// acknowledged. Whoever stopped has promised nothing since, and gets its disk back as it was. The others come last, so that
-    /// nodes that serve all the same serve with what they have.
+    /// Kills all nodes, truncates the Raft logs of `targets`, and starts those: each must stop, because it lacks what it acknowledged. A
+    /// stopped node has acknowledged nothing since, so its disk is restored. The others start last, so that a node that wrongly serves does
+    /// so from its own data.
     pub(super) async fn lose_tails(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
         let mut random = Random::of(planned.lot, "lost tails");
         let running: Vec<Place> = self.fleet.places().into_iter().filter(|place| self.fleet.runs(*place)).collect();

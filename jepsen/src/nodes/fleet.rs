@@ -225,7 +225,7 @@ impl Fleet {
             if self.is_ready(slot).await? {
                 return Ok(());
             }
-            // Who checks a long log says how far it is.
+            // Reports progress on a long log.
             let says = self.last_log_line(slot);
             if says != said {
                 (said, until) = (says, (began + READY_AT_MOST).min(Instant::now() + READY_WITHIN));

@@ -78,7 +78,7 @@ async fn back_up(stage: &mut ScenarioCluster, purpose: &str, had: u64) -> Result
     Ok(size)
 }
 
-/// Sends until nobody listens, whether a node answers or not. Then it reads its source again, as the manual asks after a loss.
+/// Sends until it is stopped, whether or not a node responds. Then it rereads its source, as the manual requires after a loss.
 async fn send(mut collector: Collector, mut source: EventSource, newest: watch::Sender<u64>) -> Result<EventSource> {
     while !newest.is_closed() {
         if let Some(last) = collector.append(source.more(8)).await.ok().and_then(|appended| entries(&appended).pop()) {

@@ -1,4 +1,4 @@
-//! What must hold over the end of a log, and what a scenario found.
+//! The invariants across the end of a log, and a scenario's findings.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -163,7 +163,7 @@ async fn check_stops(stage: &mut ScenarioCluster, node_index: usize) -> Result<(
     Ok(())
 }
 
-/// While the survivor is down, the two are a majority of the old log, and nobody tells them otherwise.
+/// While the survivor is down, the two are a majority of the old log and cannot learn that it has ended.
 async fn both_return(
     stage: &mut ScenarioCluster,
     survivor: usize,

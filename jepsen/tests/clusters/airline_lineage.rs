@@ -107,7 +107,7 @@ async fn from_a_customer_to_every_action_on_its_reservations() {
     let expected = events.values().filter(|it| sessions.contains(session(it))).count();
     assert_eq!(fact(&around, "entries"), expected.to_string());
 
-    // Every action on the customer's reservations, whoever did it.
+    // Every action on the customer's reservations, by any agent.
     let mut question: Vec<&str> = vec!["--direction", "up", "--depth", "0"];
     question.extend(reservations.iter().flat_map(|uri| ["--resource", uri]));
     let actions = world.verified("actions", &question);

@@ -1,4 +1,4 @@
-//! A Byzantine node among two honest ones, as real processes: whoever is lied to detects it and names the node, and an honest cluster
+//! One Byzantine node and two honest ones, as real processes: the victim of each lie detects it and names the node, and an honest cluster
 //! raises no false alarm.
 
 mod leading;

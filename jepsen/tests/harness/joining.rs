@@ -116,7 +116,7 @@ impl Machines {
             for file in fs::read_dir(self.home(from)).unwrap().map(|file| file.unwrap().path()) {
                 let name = file.file_stem().unwrap().to_string_lossy().into_owned();
                 let to = match file.extension().and_then(|it| it.to_str()) {
-                    // Alice's signatures go on to Bob; what he has signed is not sent back.
+                    // Alice's signatures are passed to Bob; his are not sent back.
                     Some("request") if from == "alice" => vec!["bob"],
                     Some("request") if from != "bob" || name == "bob" => vec!["alice"],
                     Some("answer") if name != from => vec![name.as_str()],

@@ -238,7 +238,7 @@ fn a_batch_larger_than_the_whole_hour_is_told_that_it_never_fits() {
     let refused = collector.append(&mut world, vec![event("s", "a"); 4]);
     assert_eq!(refused, Err(Refusal::BeyondQuota { what: "events", actual: 4, limit: 3 }));
     let refused = collector.append(&mut world, vec![event("s", "a"), event("t", "a"), event("u", "a")]);
-    // Three events would fit the hour but for the opening: they are told to come again before their sessions are counted.
+    // Three events would fit the hourly quota without the opening: they get a retryable error before their sessions are counted.
     assert!(matches!(refused, Err(Refusal::QuotaExceeded { what: "events", .. })));
     world.now += HOUR_NS;
     let refused = collector.append(&mut world, vec![event("s", "a"), event("t", "a"), event("u", "a")]);

@@ -1,4 +1,4 @@
-//! Which notes become the published one: those that more than half of the registered nodes stand behind.
+//! A checkpoint is published only if more than half of the registered nodes cosigned it.
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{LogTree, Outcome, Refusal, TreeSize, listing};
@@ -49,14 +49,14 @@ fn a_note_that_too_few_cosigned_is_not() {
     let mut world = World::new();
     let text = text(&world, ORIGIN, 1);
     assert_eq!(publish(&mut world, note(&text, &[2])), not_cosigned(1, 3));
-    // Node 9 is nobody here.
+    // Node 9 is not registered.
     assert_eq!(publish(&mut world, note(&text, &[2, 9])), not_cosigned(1, 3));
     // Another key under the name of node 1, and a signature of node 1 over another text.
     for other in [line(1, 90, &text), line(1, 21, "another text\n")] {
         let forged = SignedNote::new(text.clone(), vec![line(2, 22, &text), other]).unwrap().encode().into_bytes();
         assert_eq!(publish(&mut world, forged), not_cosigned(1, 3));
     }
-    // One node counts once, however often its line stands there.
+    // One node counts once, however often its line occurs.
     let once = String::from_utf8(note(&text, &[2])).unwrap();
     let twice = format!("{once}{}\n", once.lines().last().unwrap());
     assert_eq!(publish(&mut world, twice.into_bytes()), not_cosigned(1, 3));

@@ -113,7 +113,7 @@ fn a_session_below_one_that_was_spawned_and_not_seen_is_contained_too() {
     assert_eq!(verdicts(&mut world, &mut collector, later), [DENY, DENY, DENY]);
 }
 
-/// Who says that they spawned a session binds it only for the agent that they named.
+/// A spawn event binds the session only for the agent that it names.
 #[test]
 fn a_session_that_turns_out_to_be_another_agents_is_not_contained_by_who_claimed_it() {
     let (mut world, mut collector) = World::with_collector();

@@ -1,4 +1,4 @@
-//! What docs/reference/formats.md says of events and commands is what the contract says.
+//! docs/reference/formats.md agrees with the protobuf contract on events and commands.
 
 use std::collections::BTreeSet;
 
@@ -97,7 +97,8 @@ fn the_page_on_formats_lists_every_field_of_an_event() {
 
 /// Returns what the page lists behind the name of a message: the rest of its line, and the indented lines below.
 fn listed<'a>(page: &'a str, message: &str) -> Vec<&'a str> {
-    let (_, listed) = page.split_once(&format!("\n{message} ")).unwrap_or_else(|| panic!("docs/reference/formats.md does not list {message}"));
+    let (_, listed) =
+        page.split_once(&format!("\n{message} ")).unwrap_or_else(|| panic!("docs/reference/formats.md does not list {message}"));
     let mut lines = listed.lines();
     let first = lines.next();
     first.into_iter().chain(lines.take_while(|line| line.starts_with(' '))).collect()
@@ -110,7 +111,10 @@ fn the_page_on_formats_lists_every_command_and_its_fields() {
     for command in pool.get_message_by_name("proofline.v1.Command").unwrap().fields() {
         let Kind::Message(message) = command.kind() else { panic!("{} is no message", command.name()) };
         let name = message.name();
-        assert!(commands.contains(&format!(" {} {name}   ", command.number())), "docs/reference/formats.md, section 6, lacks {name} in Command");
+        assert!(
+            commands.contains(&format!(" {} {name}   ", command.number())),
+            "docs/reference/formats.md, section 6, lacks {name} in Command"
+        );
         let fields = listed(&page, name).join("   ");
         for field in message.fields() {
             let entry = format!("{} {}: ", field.number(), field.name());

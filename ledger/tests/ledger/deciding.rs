@@ -1,4 +1,4 @@
-//! Rules in force: what they do to an event, to what comes after it, and to what needs somebody's yes.
+//! Active rules: their effect on an event, on later events, and on approvals.
 
 use proofline_ledger::{ENGINE, EntryIndex, ListFilter, Refusal, RuleSet, listing};
 use proofline_proto::v1;

@@ -1,4 +1,4 @@
-//! What the ledger builds, the verifier accepts; what is altered, it rejects. The two share no code.
+//! The verifier accepts what the ledger builds, and rejects altered proofs. The two share no code.
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{

@@ -1,4 +1,4 @@
-//! What the ledger knows of an event when it decides: seen through rules that say one thing each.
+//! The facts of an event, observed through rules that each test one fact.
 
 use proofline_ledger::{Outcome, Refusal, listing};
 use proofline_proto::{peer, v1};
@@ -547,7 +547,7 @@ fn an_outcome_finds_its_intent_wherever_in_the_group_that_stands() {
             items.push(peer::item::Item::Batch(batch.clone()));
             last = Some(batch);
         }
-        // Sent again in the same group, it gets the same receipt, out of entries that nobody has read yet.
+        // A retry in the same group gets the same receipt, built from entries that are not stored yet.
         items.push(peer::item::Item::Batch(last.unwrap()));
         let mut outcomes = world.apply_group(items);
         let (Some(Outcome::Appended(again)), Some(Outcome::Appended(first))) = (outcomes.pop(), outcomes.pop()) else { panic!() };

@@ -1,4 +1,4 @@
-//! What webhooks say of events to people: approvals that wait, and findings.
+//! Webhook notifications: pending approvals and findings.
 
 use proofline_ledger::{Direction, EntryIndex, ListFilter, Refusal, Replay, listing, outlets};
 use proofline_proto::v1;

@@ -174,7 +174,7 @@ fn a_stream_of_simple_subjects_counts_what_it_cannot_name() {
         contain(ContainmentAction::QuarantineAgent, TargetKind::Agent, "agent-1"),
         contain(ContainmentAction::QuarantineAgent, TargetKind::AgentInstance, "agent-1/pod-1"),
         contain(ContainmentAction::HaltAgents, TargetKind::Tenant, ""),
-        // Nobody has seen this session: nobody knows whose it is.
+        // This session is unknown, so its tenant is too.
         revoke("never-seen"),
         contain(ContainmentAction::RevokeCredential, TargetKind::Credential, "token-9"),
         contain(ContainmentAction::BlockServer, TargetKind::Server, "mcp-1"),

@@ -1,5 +1,5 @@
-//! What a story leaves behind is the same in every version that says it applies alike: an entry, a row or a digest that comes out
-//! different here would split a cluster while it is upgraded, and a log from its own replay.
+//! A scenario's entries, rows and digests are pinned. A difference here would split a cluster during an upgrade, and a log from its own
+//! replay.
 
 use proofline_proto::v1;
 use proptest::strategy::{Strategy as _, ValueTree as _};
@@ -73,8 +73,7 @@ fn story(version: u32) -> (u64, String, String) {
     left(&world)
 }
 
-// Whoever changes the steps of the story takes these values anew from the commit before. Whoever changes them otherwise needs another
-// apply version.
+// After changing the scenario, take these values from the previous commit. Any other change to them needs a new apply version.
 
 #[test]
 fn a_story_leaves_what_it_always_left() {

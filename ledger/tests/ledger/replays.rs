@@ -207,7 +207,7 @@ fn bytes(shape: &Shape) -> prost::bytes::Bytes {
             event.encode_to_vec().into()
         }
         Shape::Payload { session, agent, of } => {
-            // The fourth is whoever began the session.
+            // The fourth is the session's initiator.
             let key_ref = if *of == 3 { String::new() } else { format!("subject:https://idp.test p-{of}") };
             crate::forgetting::with_payload(&format!("s{session}"), &format!("a{agent}"), &key_ref).encode_to_vec().into()
         }
@@ -449,7 +449,7 @@ fn agent_action(agent: u8) -> v1::command::Action {
     })
 }
 
-/// What no decision reads and lists show all the same: every place of it follows from the entries.
+/// Lists that no decision reads are derived from the entries too.
 fn listed(store: &MapStore) -> impl PartialEq + std::fmt::Debug {
     let query = UnresolvedQuery { tenant: None, after: None, before: None, limit: 10_000 };
     (

@@ -1,4 +1,4 @@
-//! What is let in as a rule set, and what is said of one that is not.
+//! Validation of rule sets, and its error messages.
 
 use std::collections::BTreeSet;
 

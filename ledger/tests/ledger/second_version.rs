@@ -1,4 +1,4 @@
-//! What apply version 2 changed in decisions. Under the first version everything stays as it was: the tests beside this one.
+//! Decisions under apply version 2. The neighbouring tests cover version 1.
 
 use proofline_ledger::{EntryIndex, ListFilter, Outcome, Refusal, Replay, listing, outlets};
 use proofline_proto::{
@@ -211,7 +211,7 @@ fn a_malformed_event_is_recorded_with_its_first_wrong_field() {
     replayed(&old);
 }
 
-/// A payment that somebody reports, as a connector of this vantage and protocol.
+/// A payment, as reported by a connector with this vantage and protocol.
 fn pays(vantage: v1::Vantage, protocol: &str, call_id: &str, content: u8) -> v1::Event {
     let mut event = event("s", "agent-1");
     event.vantage = vantage.into();
@@ -302,7 +302,7 @@ fn a_call_that_was_announced_as_less_than_it_is_is_judged_and_counted() {
     }
     let (is_new, verdicts) = reported(vec![announced, pays(Gateway, "mcp", "c1", 1)], &large);
     assert_eq!((is_new, verdicts), (vec![true, true], vec![Verdict::Allow, Verdict::Deny]));
-    // Nor do many reporters make room for calls that nobody counts.
+    // Many reporters do not allow uncounted calls either.
     let alert = rule("any", "alert", "context.session_amount > 1000");
     let many = (0..8).map(|it| pays(Own, &format!("hook-{it}"), "c1", 1));
     let (is_new, _) = reported(many.chain((0..3).map(|_| pays(Gateway, "mcp", "c1", 1))).collect(), &alert);

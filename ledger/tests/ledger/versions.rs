@@ -1,4 +1,4 @@
-//! What a later apply version brought is refused until a command puts it in force, and what stands before it replays as it was.
+//! Features of a later apply version are refused until a command activates it, and earlier entries replay unchanged.
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{EntryIndex, Outcome, Refusal, Replay, signed};
@@ -15,7 +15,7 @@ fn raise(to: u32) -> Action {
     Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: "a test".to_owned() })
 }
 
-/// Node 1 says that somebody reads the log.
+/// Node 1 records a read of the log.
 fn reads(purpose: &str) -> Item {
     let mut access = v1::AccessRecorded {
         kind: v1::AccessKind::LogRead.into(),

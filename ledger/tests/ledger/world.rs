@@ -329,7 +329,7 @@ pub fn event(session: &str, agent: &str) -> v1::Event {
     }
 }
 
-/// An event of `session` that says why it names nobody.
+/// An unattributed event of `session`, with its reason.
 pub fn unattributed(session: &str) -> v1::Event {
     let reason = v1::UnattributedReason::NoIdentityInSource.into();
     v1::Event { attribution: Some(v1::Attribution { unattributed: reason, ..Default::default() }), ..event(session, "") }

@@ -88,12 +88,19 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
         ],
     );
     let offset = node.clock.borrow().offset_s().unwrap_or(f64::NAN);
-    gauges.register("clock_offset_seconds", "This node's clock minus the median of the voters' clocks; NaN while too few respond", ConstGauge::new(offset));
+    gauges.register(
+        "clock_offset_seconds",
+        "This node's clock minus the median of the voters' clocks; NaN while too few respond",
+        ConstGauge::new(offset),
+    );
 }
 
 fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
     if let Ok(free) = node.payloads.vault().available_bytes() {
-        add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve; at 0 this node refuses them", free)]);
+        add(
+            gauges,
+            [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve; at 0 this node refuses them", free)],
+        );
     }
     if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
         add(
@@ -104,11 +111,13 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
             ],
         );
     }
-    let ends: GaugeFamily<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires, by `certificate` (peer, client)");
+    let ends: GaugeFamily<1> =
+        metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires, by `certificate` (peer, client)");
     for (name, seconds) in node.certificates.own_expiry() {
         ends.get_or_create(&[("certificate", name)]).set(seconds);
     }
-    let build: GaugeFamily<2> = metrics::new(gauges, "build_info", "Always 1; the labels are `version` and `commit`, which is empty unless the build set it");
+    let build: GaugeFamily<2> =
+        metrics::new(gauges, "build_info", "Always 1; the labels are `version` and `commit`, which is empty unless the build set it");
     build.get_or_create(&[("version", env!("CARGO_PKG_VERSION")), ("commit", node.commit)]).set(1);
 }
 

@@ -143,7 +143,7 @@ fn child_of(parent: &str, mut event: v1::Event) -> v1::Event {
     event
 }
 
-/// A run that spawns another, a rule that finds something, a session of somebody else, a containment.
+/// A run that spawns another, a finding, an unrelated session, and a containment.
 pub(crate) fn story() -> World {
     let mut world = World::new();
     world.command(register(&sidecar(), &["planner", "coder"]), &[&alice()]);

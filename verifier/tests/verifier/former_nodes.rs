@@ -1,4 +1,4 @@
-//! What nodes that were replaced still vouch for, and what somebody with their keys and the log key cannot do.
+//! Which checkpoints replaced nodes still vouch for, and what an attacker with their keys and the log key cannot do.
 
 use proofline_verifier::{
     Checkpoint, ConsistencyProof, FormerSet, HeldCheckpoint, Integrity, LogHash, Policy, PolicyError, Threshold, TreeHash as _, TreeSize,

@@ -1,4 +1,4 @@
-//! The page for people: what a reader finds on it, and in which order.
+//! The HTML report: its content and order.
 
 use proofline_proto::v1;
 use proofline_verifier::{HtmlReport, Integrity, Policy, Watch, WatchState};
@@ -32,7 +32,7 @@ fn with(body: EventBody, number: u8) -> v1::Event {
     v1::Event { body: Some(body), ..event("s-main", number) }
 }
 
-/// A call that two collectors saw, a denial, a payment that waits, and the word of a connector that nobody follows.
+/// A call that two collectors saw, a denial, a pending payment, and an unconfirmed report of a connector.
 fn session() -> World {
     let mut world = World::new();
     world.batch(&gateway(), &[intent("s-main", 1, "search", "crm://customers/7")]);

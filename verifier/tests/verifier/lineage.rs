@@ -288,7 +288,7 @@ fn subtree(leaves: &[MapLeaf], depth: usize) -> Hash {
     }
 }
 
-/// The hashes beside the way to a key, leaf side first; of an absent key what stands in its place.
+/// The sibling hashes on the path to a key, leaf side first; for an absent key, the node in its position.
 fn path(leaves: &[MapLeaf], key: &Hash, depth: usize) -> (Vec<Hash>, Option<MapLeaf>) {
     match leaves {
         [] => (Vec::new(), None),

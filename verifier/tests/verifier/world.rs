@@ -1,4 +1,4 @@
-//! A ledger small enough to see through: it appends what it is told, also what no honest ledger would, and signs it.
+//! A minimal ledger that appends and signs anything, including what no honest ledger would.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(crate) const TENANT: &str = "acme";
 pub(crate) const START_NS: u64 = 1_700_000_000_000_000_000;
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// Somebody with a key.
+/// A named key.
 #[derive(Clone)]
 pub(crate) struct Signer {
     pub(crate) name: &'static str,

@@ -13,14 +13,10 @@ fn parse(line: &str) -> Result<Arguments, String> {
     Arguments::from_line(Arguments::command(), line.split_whitespace()).map_err(|error| error.to_string())
 }
 
-
-
 #[test]
 fn the_arguments_are_consistent() {
     program().debug_assert();
 }
-
-
 
 #[test]
 fn every_command_that_does_something_has_an_example() {

@@ -26,7 +26,7 @@ use crate::{
 #[derive(Debug)]
 pub struct TraceSource {
     pub tenant_id: String,
-    /// Who vouches for the users.
+    /// The issuer of the user ids.
     pub issuer: String,
     pub vantage: v1::Vantage,
     pub pseudonyms: Pseudonyms,

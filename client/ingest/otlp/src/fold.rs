@@ -86,7 +86,7 @@ fn overlap(one: &Span, other: &Span) -> bool {
     one.start_unix_ns <= other.end_unix_ns.unwrap_or(u64::MAX) && other.start_unix_ns <= one.end_unix_ns.unwrap_or(u64::MAX)
 }
 
-/// LiteLLM tells of a call beside what its MCP library says of it, which names nobody.
+/// LiteLLM reports a call in addition to its MCP library's span, which names no agent.
 fn beside_gateway(spans: &[Span]) -> Vec<(usize, usize)> {
     let calls = |dialect| spans.iter().enumerate().filter(move |(_, it)| it.act == Some(SpanRole::ToolCall) && it.dialect == Some(dialect));
     let gateway: Vec<_> = calls(Dialect::LiteLlm).collect();
@@ -127,7 +127,7 @@ fn merge(spans: &mut [Span], from: usize, into: usize) -> bool {
     let Some(source) = spans.get(from).cloned() else { return false };
     let Some(target) = spans.get_mut(into) else { return false };
     target.merge_from(&source);
-    // What was told is not told again by the record around it.
+    // An event that was emitted is not emitted again for the enclosing record.
     target.is_known |= source.is_emitted && source.act == target.act;
     if let Some(source) = spans.get_mut(from) {
         source.act = None;

@@ -2,24 +2,24 @@
 //! in, events and a summary come out.
 //!
 //! ```
-//! use proofline_traces::{Own, Place, Pseudonyms, Source, ToolMap, Traces, read_json};
+//! use proofline_traces::{KnownIdentity, InputPosition, Pseudonyms, TraceSource, ToolMap, TraceAssembler, read_json};
 //!
 //! let line = r#"{"resourceSpans": [{"scopeSpans": [{"spans": [{
 //!     "traceId": "0af7651916cd43dd8448eb211c80319c", "spanId": "b7ad6b7169203331", "name": "execute_tool pay",
 //!     "startTimeUnixNano": "1750000000000000000", "endTimeUnixNano": "1750000001000000000",
 //!     "attributes": [{"key": "gen_ai.agent.name", "value": {"stringValue": "payer"}}]
 //! }]}]}]}"#;
-//! let mut traces = Traces::default();
-//! for span in read_json(line, Place { file: 0, line: 1 })?.spans {
+//! let mut traces = TraceAssembler::default();
+//! for span in read_json(line, InputPosition { file: 0, line: 1 })?.spans {
 //!     traces.push(span);
 //! }
-//! let source = Source {
+//! let source = TraceSource {
 //!     tenant_id: "acme".to_owned(),
 //!     issuer: "https://idp.acme.example".to_owned(),
 //!     vantage: proofline_proto::v1::Vantage::SelfReported,
 //!     pseudonyms: Pseudonyms::AsGiven,
 //!     tools: ToolMap::default(),
-//!     own: Own::default(),
+//!     own: KnownIdentity::default(),
 //! };
 //! for trace in traces.take_all() {
 //!     let mapped = source.map(trace);

@@ -53,7 +53,7 @@ pub struct FlushOutput {
     pub events: Vec<MappedEvent>,
     /// Spans whose events the ledger would reject.
     pub troubles: Vec<SkippedSpan>,
-    /// What was told.
+    /// The emitted events.
     pub marks: Vec<EmitMarker>,
     /// Documents that are not needed any more.
     pub documents: Vec<u64>,
@@ -235,7 +235,7 @@ impl OpenTrace {
     }
 
     fn is_rooted(&self, span: &Span) -> bool {
-        // In a circle nobody is the last.
+        // A cycle has no last element.
         self.around(span).last().is_none_or(|outermost| outermost.parent.is_none() || self.has(outermost.parent))
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct RawLogRecord<'a> {
     pub(crate) event_name: &'a str,
     pub(crate) body: AttributeValue<'a>,
     pub(crate) attributes: Vec<(&'a str, AttributeValue<'a>)>,
-    /// Of the event, and of whoever took it in.
+    /// The time of the event, and the time of its receipt.
     pub(crate) times: [u64; 2],
     pub(crate) place: InputPosition,
 }

@@ -14,7 +14,7 @@ pub enum SpanPhase {
 }
 
 impl SpanPhase {
-    /// Returns the name that stands in the names of sources.
+    /// Returns the name used in source keys.
     #[must_use]
     pub fn name(self) -> &'static [u8] {
         match self {

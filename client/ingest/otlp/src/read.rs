@@ -73,7 +73,7 @@ impl ParsedDocument {
             // Most log records tell of something else than agents.
             Ok(span) if signal == Signal::Log && !span.is_relevant() => (),
             Ok(span) => self.spans.push(span),
-            // A log record of something else than agents is nobody's loss.
+            // Dropping a log record that is not about agents loses nothing.
             Err(_) if signal == Signal::Log => (),
             Err(trouble) => self.troubles.push(trouble),
         }

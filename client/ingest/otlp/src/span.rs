@@ -20,9 +20,9 @@ use crate::{
 pub(crate) enum DeferredLink {
     #[default]
     Nothing,
-    /// Who started this run.
+    /// The initiator of this run.
     Caller,
-    /// Who acted in this session.
+    /// The agent of this session.
     Agent(String),
 }
 
@@ -415,7 +415,7 @@ fn is_of_an_agent(raw: &RawSpan<'_>) -> bool {
     raw.attributes.iter().any(|(name, _)| AGENT_ATTRIBUTE_PREFIXES.iter().any(|begins| name.starts_with(begins)))
 }
 
-/// Names what a span says it is, for people who wonder why it left no event.
+/// Names a span's declared kind, to explain why it produced no event.
 fn claims(raw: &RawSpan<'_>) -> String {
     let kind =
         raw.attributes.iter().find_map(|(name, value)| Some(format!("{name} {}", value.scalar().filter(|_| is_role_attribute(name))?)));

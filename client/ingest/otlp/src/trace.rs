@@ -108,7 +108,7 @@ impl TraceAssembler {
         self.order.push_back(trace);
         if self.order.len() > REMEMBERED_MAX {
             let oldest = self.order.pop_front();
-            // A trace may stand in the order more than once.
+            // A trace may occur in the queue more than once.
             if let Some(oldest) = oldest.filter(|oldest| !self.order.contains(oldest)) {
                 self.taken.remove(&oldest);
             }

@@ -16,8 +16,7 @@ pub(crate) fn read(value: Value) -> Value {
     }
 }
 
-/// Returns what a tool was given, without what a framework wraps around it: the same call is to have the same arguments, whoever
-/// wrote it down.
+/// Returns a tool's arguments without the framework's wrapper, so that the same call has the same arguments from every source.
 pub(crate) fn arguments(value: Value) -> Value {
     let members = match read(value) {
         Value::Object(members) => members,

@@ -136,7 +136,7 @@ impl MappedCall<'_> {
         }
         let mut resources = meaning.resources;
         if resources.len() > EVENT_LIST_MAX {
-            // What there is something to say of is not cut off behind what there is not.
+            // Resources with attributes come first, so that truncation drops the others.
             resources.sort_by_key(|it| it.tags.is_empty());
         }
         v1::ActionIntent {
@@ -243,7 +243,7 @@ impl MappedCall<'_> {
 
 /// Writes arguments in the one way that their digest is of: names sorted, no blanks.
 fn canonical_json(mut arguments: Value) -> Option<String> {
-    // One digest for all calls whose arguments nobody knows would let one approval cover them all.
+    // A single digest for all calls with unknown arguments would let one approval cover them all.
     (!arguments.is_null()).then(|| {
         arguments.sort_all_objects();
         arguments.to_string()

@@ -2,7 +2,7 @@
 
 /// Writes a path without empty steps, `.` and `..`, and with `~` for anybody's home: who works where does not matter.
 pub(crate) fn normalize(path: &str) -> String {
-    // Where a backslash parts steps, a drive stands in front.
+    // A path with backslashes starts with a drive letter.
     let (drive, path) = match path.split_once(':') {
         Some((drive, rest)) if drive.len() == 1 && rest.starts_with(['\\', '/']) => (true, rest.replace('\\', "/")),
         _ => (false, path.to_owned()),

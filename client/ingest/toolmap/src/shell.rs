@@ -37,9 +37,9 @@ const BEFORE_COMMANDS: [&str; 9] = ["!", "do", "elif", "else", "if", "then", "un
 
 /// Returns the commands of what a tool hands to a shell: a line, or the words of one command.
 ///
-/// A command is its program's name and its words, one blank apart, without quotes and with paths in one spelling; wherever it
-/// may begin behind `sudo` and the like, it stands once more by itself. One that reads from a pipe stands there also behind what
-/// it reads, with ` | ` between, and what a command reads or writes by redirection as `< PATH` and `> PATH`.
+/// A command is its program name and arguments, separated by single spaces, unquoted and with normalized paths. After `sudo` and similar
+/// wrappers, each possible start is also listed alone. A command that reads from a pipe is also listed after its producer, joined by ` | `.
+/// Redirections are listed as `< PATH` and `> PATH`.
 pub(crate) fn commands(given: &Value) -> Vec<String> {
     let mut spelling = CommandNormalizer::default();
     let mut budget = 0;

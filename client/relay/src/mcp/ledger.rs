@@ -42,7 +42,7 @@ impl LedgerHandle {
         Self::Remote(Arc::new(RemoteRelay { remote, is_self_reported: OnceCell::new() }))
     }
 
-    /// Whose ledger it is; from outside there is only one.
+    /// The ledger's tenant; external callers see only one.
     pub(super) fn tenant(&self) -> &str {
         match self {
             Self::InProcess(tenant, _) => &tenant.id,

@@ -39,7 +39,7 @@ pub(super) struct ToolCall<'a> {
 
 /// Reads what came in one piece; `None` if there may be a message in it that cannot be read.
 pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
-    // Servers are more lenient than this reader: text goes on only where no message can hide in it.
+    // Servers are more lenient than this parser, so text is forwarded only if it cannot contain a message.
     if !text.iter().any(|it| matches!(it, b'{' | b'[')) {
         return Some(MessageBatch { messages: Vec::new(), is_batch: false });
     }
@@ -108,7 +108,7 @@ pub(super) fn outcome(result: &Value) -> Value {
         "complete" => json!({ "status": "succeeded", "result": result_content(result) }),
         // The server did nothing yet: the client calls again with what it asks for, and that call is decided anew.
         "input_required" => json!({ "status": "cancelled", "error_type": kind }),
-        // It goes on, and what comes of it is asked for by other requests.
+        // The call continues, and later requests poll for its result.
         _ => json!({ "status": "unknown", "error_type": kind }),
     }
 }

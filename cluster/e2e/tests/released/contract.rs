@@ -60,7 +60,7 @@ fn required(usage: &str) -> Vec<String> {
         depth += i32::from(*it == '[') - i32::from(*it == ']');
         depth == 0 && *it != ']'
     });
-    // Who takes several asks for one.
+    // A call that accepts several items is sent one.
     outside.collect::<String>().split_whitespace().map(|word| word.trim_end_matches("...").to_owned()).collect()
 }
 

@@ -112,7 +112,7 @@ impl Version {
     }
 }
 
-/// What an earlier release left, unpacked for one test.
+/// The files of an earlier release, unpacked for one test.
 pub(crate) struct Release {
     pub(crate) version: Version,
     root: TempDir,
@@ -142,7 +142,7 @@ pub(crate) fn today(name: &str) -> PathBuf {
     Binaries::beside_current().unwrap().path(name)
 }
 
-/// What a program said.
+/// A program's output.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) code: Option<i32>,

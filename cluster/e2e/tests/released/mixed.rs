@@ -25,7 +25,7 @@ pub(crate) struct Mixed {
 }
 
 impl Mixed {
-    /// The same for somebody else who calls: without the processes.
+    /// The same for another caller, without the processes.
     fn caller(&self) -> Self {
         Self { cluster: Cluster::of(self.cluster.plan.clone(), Binaries::beside_current().unwrap()), release: Arc::clone(&self.release) }
     }
@@ -218,7 +218,7 @@ async fn an_old_witness_cosigns_for_new_nodes(version: Version) {
     mixed.cluster.stop_all().await.unwrap();
 }
 
-/// Appends events, one after the other, until somebody says that it is enough. Returns how many were acknowledged.
+/// Appends events one by one until it is stopped. Returns how many were acknowledged.
 fn append_meanwhile(mixed: &Mixed, program: &Path, enough: &AtomicBool) -> u64 {
     let mut acknowledged = 0;
     while !enough.load(Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! A node directory, journals and profiles that an earlier release wrote: they open as they are, and the ledger goes on.
+//! Node directories, journals and profiles of an earlier release open unchanged, and the ledger continues.
 
 use std::{
     fs,
@@ -177,7 +177,7 @@ async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
         assert!(lacking.is_empty(), "{} lacks what it was told before: {lacking:#?}", program.display());
     }
 
-    // The journals lie beside the profile: both programs go on in the lane that is there.
+    // The journals are beside the profile, so both programs continue in the existing lane.
     for (program, session) in [(today("proofline"), "run-new"), (old, "run-old")] {
         let told = append(&program, &stored.release, &stored.plan, session);
         assert_eq!((&told["summary"]["appended"], &told["summary"]["earlier_batches"]), (&"1".into(), &"0".into()), "{told}");
@@ -206,7 +206,7 @@ fn assert_erased_stays_erased(stored: &StoredCluster) {
     let read = stored.ask(&today("proofline"), "payload get 2603 --name prompt --out prompt.txt");
     assert_eq!((read.code, &read.json()[0]["erased_by"]), (Some(1), &"2605".into()), "{read:?}");
     assert!(!stored.release.path("prompt.txt").exists());
-    // Also when somebody who kept the content hands it over again.
+    // Also when a collector uploads the content again.
     let put =
         say(stored.command(&today("proofline"), "payload put --index 2603 --collector gateway").arg(Version::V0_1.file("erased.jsonl")));
     assert!(put.code == Some(1) && put.err.contains("erased"), "{put:?}");

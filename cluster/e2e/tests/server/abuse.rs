@@ -1,4 +1,4 @@
-//! Callers that send too much, read too little, or make no sense: definite answers, and honest callers go on.
+//! Callers that send too much, read too little, or send garbage get definite errors, and other callers are unaffected.
 
 use std::time::Duration;
 

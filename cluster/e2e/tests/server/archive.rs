@@ -1,4 +1,4 @@
-//! What leaves a running cluster for others to keep: receipts and an archive of the log, and what altered files of them are called.
+//! Receipts and archives exported from a running cluster, and the errors for altered files.
 
 use std::{
     fs::{self, File},
@@ -165,7 +165,7 @@ async fn the_archive_of_another_ledger_of_the_same_name_is_left_alone() {
     expect(&one.archive(), VERIFIED, "kept");
     let theirs = fs::read(one.path("archive/checkpoint")).unwrap();
     fs::rename(one.path("archive"), other.path("archive")).unwrap();
-    // Two clusters of one name: nobody is proven wrong by that.
+    // Two clusters with one name prove no misbehaviour.
     expect(&other.archive(), 1, "the archive of another log");
     assert_eq!(fs::read(other.path("archive/checkpoint")).unwrap(), theirs, "it is as it was");
 }

@@ -1,4 +1,4 @@
-//! Certificates that are signed anew for the same keys: handed to the nodes once, and fetched by whoever has the key.
+//! Certificates renewed for the same keys are uploaded to the nodes once, and fetched by each key's holder.
 
 use std::{
     fs,
@@ -139,7 +139,7 @@ async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_n
         }
     }
     assert_eq!(admin.renew_certificate().await.unwrap(), None, "what a node has ends earlier");
-    // With another name the same key would be somebody else.
+    // Under another name the same key would be another identity.
     let renamed = signed_anew(&clients, &own, "auditor", 90);
     assert!(admin.publish_certificates(vec![renamed]).await.iter().all(|told| told.taken == 1));
     assert_eq!(admin.renew_certificate().await.unwrap(), None);

@@ -88,7 +88,7 @@ async fn of_two_nodes_whose_clocks_are_a_year_apart_neither_accepts_anything() {
     for place in [0, 1] {
         distrusted(&world, place).await;
     }
-    // Nobody knows which of the two clocks is right.
+    // It is unknown which of the two clocks is right.
     let request = gateway.sign(vec![event("s")]);
     for place in [0, 1, 0, 1] {
         let status = world.ingest(place, "gateway").append(request.clone()).await.expect_err("no clock is to be trusted");

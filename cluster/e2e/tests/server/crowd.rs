@@ -1,4 +1,4 @@
-//! Callers that come in crowds, and callers that never finish or never read: memory stays bounded, and honest callers go on.
+//! Many callers at once, and callers that never finish or never read: memory stays bounded, and other callers are served.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +52,7 @@ async fn thinned_out(crowd: &[TcpStream], to: usize) {
     tokio::time::timeout(Duration::from_secs(20), thinned).await.expect("whoever is beyond the bound is closed on");
 }
 
-/// Has ten thousand callers come while honest ones go on, who make a new connection each time.
+/// Opens ten thousand connections while well-behaved callers continue, each on a new connection.
 async fn crowded(tls: Tls, caller: impl AsyncFn(&World) -> TcpStream) {
     // Each takes ten thousand of the files that this process may open.
     static ONE_CROWD: Mutex<()> = Mutex::const_new(());

@@ -160,7 +160,7 @@ async fn a_table_of_the_state_that_holds_something_else_is_storage_damaged() {
     let tables: Vec<_> = files.filter(|path| path.extension().is_some_and(|kind| kind == "sst")).collect();
     assert!(!tables.is_empty(), "an orderly stop leaves tables");
     for table in tables {
-        // The first block of rows: the table opens, and what is wrong with it shows when somebody reads there.
+        // The first block of rows: the table opens, and the damage shows when that block is read.
         flip(&table, 40);
     }
     let (code, message) = exit(&mut world, 0).await;

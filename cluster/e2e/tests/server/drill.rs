@@ -1,5 +1,5 @@
-//! The night drill of docs/guides/respond.md: from a rule's own containment to evidence that anybody can check, by a responder of one
-//! tenant with the command line alone, while a sub-agent goes on whatever the verdict is.
+//! The night drill of docs/guides/respond.md, from a rule's containment to verifiable evidence. A responder of one tenant uses only the command
+//! line, while a sub-agent ignores its verdicts.
 
 use std::{
     cell::Cell,
@@ -19,7 +19,7 @@ use crate::{
     world::{Collector, World},
 };
 
-/// What a night may take.
+/// The time limit of the drill.
 const COMMANDS_MAX: usize = 8;
 const RULES: &str = r#"
 @id("exports") @containment("revoke_session") @severity("critical") @description("Data leaves at night")
@@ -120,7 +120,7 @@ async fn a_responder_of_one_tenant_gets_from_the_alert_to_evidence_in_eight_comm
     assert_eq!(scope["reached"]["resource"], json!(["crm://night-helper/mail", "crm://night/export"]));
     rita.types("evidence export --session night --direction down --purpose inc-901 --out night.evidence.zip");
 
-    // Nobody is asked about the file: there is nobody.
+    // There is no terminal, so there is no prompt.
     let commands = rita.commands.get() + 1;
     world.cluster.stop_all().await.unwrap();
     let mut verify = Command::new(Binaries::beside_current().unwrap().path("proofline-verify"));

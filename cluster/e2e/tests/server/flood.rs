@@ -1,4 +1,4 @@
-//! Callers that speak HTTP/2 against its purpose: memory stays bounded, and honest callers go on.
+//! Callers that abuse HTTP/2: memory stays bounded, and other callers are served.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const CONTINUATION: u8 = 9;
 pub(crate) const END_HEADERS: u8 = 4;
-/// What a node may hold more than before.
+/// The allowed growth of a node's memory.
 const GROWTH_MAX: u64 = 96 << 20;
 const IN_TIME: Duration = Duration::from_secs(10);
 

@@ -213,7 +213,7 @@ async fn an_erasure_reaches_every_node_also_one_that_was_down() {
     let entry = world.audit(0, "auditor").get_entry(v1::GetEntryRequest { index: given.index }).await.unwrap().into_inner().entry;
 
     world.cluster.kill(2).unwrap();
-    // Whoever led may be the one that is down.
+    // The former leader may be the node that is down.
     let command = |operators: &[&str]| v1::SubmitCommandRequest { command: Some(world.signed(operators, erase())) };
     let alone = definite(async || world.control(0, "admin").submit_command(command(&["alice"])).await).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");

@@ -41,7 +41,7 @@ pub(crate) async fn replace(world: &mut World, place: usize) {
     world.published(new, command_through(world, &["alice", "bob"], retire).await + 1).await;
 }
 
-/// What somebody signs who has the log key and the keys of two of the first nodes.
+/// Signatures by an attacker with the log key and the keys of two founding nodes.
 pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
     let key = |name: &str| read_key(&world.plan().root.join(format!("keys/{name}.key.pem"))).unwrap();
     let log = &first.logs()[0].key;

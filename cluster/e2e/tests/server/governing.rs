@@ -1,4 +1,4 @@
-//! What operators do with the command line: two persons with two keys, nodes that come and go, a genesis from public keys.
+//! Administration from the command line: two signers, membership changes, and a genesis from public keys.
 
 use std::{
     fs,

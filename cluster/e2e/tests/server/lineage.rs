@@ -173,7 +173,7 @@ async fn a_question_that_is_none_or_not_for_the_caller_is_refused_with_a_reason(
         (of(|it| it.question.as_mut().unwrap().to_index = 1 << 40), Code::OutOfRange, "BEYOND_COMMITMENT"),
         (of(|it| it.question.as_mut().unwrap().starts[0].tenant_id = "other".to_owned()), Code::PermissionDenied, "LACKS_ROLE"),
         (of(|it| it.question.as_mut().unwrap().starts.clear()), Code::PermissionDenied, "LACKS_ROLE"),
-        // The entries at the ends of a stretch of time are whoever's stand there.
+        // The entries at the boundaries of a time window may belong to any tenant.
         (of(|it| it.question.as_mut().unwrap().from_unix_ns = 1), Code::PermissionDenied, "LACKS_ROLE"),
         (of(|it| it.question.as_mut().unwrap().to_unix_ns = u64::MAX), Code::PermissionDenied, "LACKS_ROLE"),
     ];
@@ -265,7 +265,7 @@ async fn a_node_gives_so_many_answers_at_once_and_forgets_readers_that_went_away
     }
     let size = fill(&world, &mut gateway).await;
     world.published(0, size).await;
-    // More pages than connections hold, and nobody takes them.
+    // More pages than the connections buffer, and no reader.
     let everything = v1::TraceLineageRequest { page_entries: 1, ..about(Vec::new()) };
     let others = ["second", "third"];
     for other in others {

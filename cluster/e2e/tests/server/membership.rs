@@ -1,4 +1,4 @@
-//! Nodes that come, go, lag and crash, while a collector goes on.
+//! Nodes join, leave, lag and crash while a collector keeps appending.
 
 use std::{
     sync::{
@@ -206,7 +206,7 @@ async fn a_learner_that_does_not_catch_up_is_taken_out_again() {
     world.collector("gateway").await;
 }
 
-/// A node that says who it is, shows whoever has this id a checkpoint, and does nothing else.
+/// A fake node that reports its identity, sends a checkpoint to the node with this id, and does nothing else.
 #[derive(Debug, Default)]
 pub(crate) struct OnlyStatus {
     pub(crate) shows: Option<(u64, Vec<u8>)>,

@@ -1,4 +1,4 @@
-//! What whoever looks after a cluster does with `proofline`: commands that go twice, one node of many, the policy after a change of nodes.
+//! Operating a cluster with `proofline`: idempotent commands, addressing one node, and the trust policy after a membership change.
 
 use std::{
     fs,
@@ -29,7 +29,7 @@ pub(crate) fn run(world: &World, identity: &str, arguments: &[&str]) -> Output {
     command.current_dir(&world.plan().root).arg("--profile").arg(profile).args(arguments).output().unwrap()
 }
 
-/// Somebody who may submit commands, and read nothing.
+/// A caller that may submit commands but not read.
 async fn clerk(world: &World) {
     world.plan().add_client("clerk").unwrap();
     world.grant("clerk", v1::Role::Operator, "*").await;

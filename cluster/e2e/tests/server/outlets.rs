@@ -1,4 +1,4 @@
-//! Outlets of a real cluster, a receiver over TLS, and somebody else's code that checks what came.
+//! Outlets of a real cluster, with a TLS receiver and third-party verification of the messages.
 
 mod notices;
 mod outside;
@@ -187,7 +187,7 @@ async fn a_leader_that_dies_before_the_answer_is_followed_by_the_same_message() 
     let led = leader(&world).await;
     let change = revoke(&world, "run-42").await;
     receiver.received("idp", 1).await;
-    // Committed and sent, and nobody knows whether it arrived.
+    // Committed and sent, but delivery is unconfirmed.
     world.cluster.kill(led).unwrap();
     let got = receiver.received("idp", 2).await;
     release.send_replace(true);
@@ -410,7 +410,7 @@ async fn what_the_identity_provider_does_not_acknowledge_goes_to_the_gateway() {
     let payload = outside::webhook(&keys, &receiver.received("gateway", 1).await[0], "hook");
     assert_eq!(payload["data"]["escalated_from"], "idp");
     assert_eq!(payload["data"]["targets"], json!([{ "kind": "session", "tenant_id": TENANT, "id": "run-42" }]));
-    // The first one goes on being tried.
+    // The first message is still retried.
     let tried = receiver.so_far("idp");
     receiver.received("idp", tried + 1).await;
 }

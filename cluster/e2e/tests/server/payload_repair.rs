@@ -1,4 +1,4 @@
-//! What nodes owe each other of payloads: what one does not know yet, has damaged, or takes with it when it leaves.
+//! Payload repair between nodes: a node that lags, has damaged payloads, or leaves.
 
 use std::{fs, path::Path};
 

@@ -45,7 +45,7 @@ impl Place {
         Self { root: tempfile::tempdir().unwrap() }
     }
 
-    /// Where a cluster lies when nobody says where.
+    /// The default directory of a cluster.
     fn cluster(&self) -> PathBuf {
         self.root.path().join("proofline/cluster")
     }
@@ -138,7 +138,7 @@ async fn the_demonstration_answers_its_questions_and_leaves_the_evidence_alone()
         "PROVEN WRONG",
         "The files are in proofline-demo.",
     ];
-    // Somebody who runs it again gets the newer files.
+    // A second run writes the newer files.
     for _ in 0..2 {
         let (code, said) = place.run(&["demo"]).await;
         assert_eq!(code, Some(0), "{said}");

@@ -71,7 +71,7 @@ impl Guarded {
         self.governed.world.cluster.kill(led).unwrap();
     }
 
-    /// Waits until somebody asks for an approval, and returns the entry.
+    /// Waits for an approval request, and returns its entry.
     async fn asked(&self) -> String {
         let until = Instant::now() + WITHIN;
         loop {
@@ -122,7 +122,7 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
 
     gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
     guarded.kill_the_leader().await;
-    // An election may outlast the gateway's patience. The call must not run then.
+    // An election may outlast the gateway's timeout. The call must not run then.
     let until = Instant::now() + WITHIN;
     while let Err(not_run) = gateway.guarded(&call("search"), Duration::ZERO, run()).await {
         assert!(matches!(not_run, NotRun::NoVerdict(_)) && Instant::now() < until, "{not_run:?}");

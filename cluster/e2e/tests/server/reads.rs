@@ -1,4 +1,4 @@
-//! What any node answers about the published log, over gRPC and as tiles over HTTP.
+//! Reads of the published log from any node, over gRPC and as tiles over HTTP.
 
 use proofline_cluster::{TENANT, Tls, http};
 use proofline_proto::v1;

@@ -20,8 +20,8 @@ use crate::{
 const DONE: i32 = 0;
 const DENIED: i32 = 6;
 
-/// Who calls, in the order of the columns below, and what each is granted. The first three are granted nothing; "gateway" is
-/// the collector that requests name.
+/// The callers, in the order of the columns below, and their grants. The first three have none; "gateway" is the collector that requests
+/// name.
 const CALLERS: [(&str, Option<(Role, &str)>); 10] = [
     ("nobody", None),
     ("other-collector", None),
@@ -128,7 +128,7 @@ impl About {
 struct Called {
     procedure: &'static str,
     about: About,
-    /// What such a request gets from a node when somebody sends it who may.
+    /// The response to such a request from an authorized caller.
     earns: &'static str,
     got: String,
 }
@@ -247,7 +247,7 @@ async fn about_the_state_of(world: &World, identity: &str, tenant: &str) -> Vec<
     let (mut control, mut payloads) = (world.control(0, identity), forgetting::payloads(world, 0, identity));
     let (about, of) = (About::of(tenant), || tenant.to_owned());
     let none = "NotFound UNKNOWN_SUBJECT";
-    // Nobody is a subject of all tenants.
+    // No subject belongs to all tenants.
     let of_subject = if tenant == "*" { "InvalidArgument MALFORMED" } else { "Ok" };
     let deliveries = v1::ListDeliveriesRequest { tenant_id: of(), containment_id: 1, ..Default::default() };
     let after = v1::AfterContainmentRequest { tenant_id: of(), containment_id: 1, ..Default::default() };

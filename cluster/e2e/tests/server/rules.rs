@@ -1,5 +1,5 @@
-//! Rules on a real cluster, from the command line: tested, simulated, put in force by two persons; what they do to proposals,
-//! and how somebody else's yes lets one action through.
+//! Rules on a real cluster, from the command line: test, simulate and activate with two signers; their verdicts; and an approval that lets
+//! one action through.
 
 use std::{
     fs,

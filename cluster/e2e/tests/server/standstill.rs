@@ -1,5 +1,5 @@
-//! A leader whose followers stand still, so that nothing is committed: what it takes is bounded, what it refuses is not in the
-//! log, and all of it goes on afterwards.
+//! A leader whose followers are frozen, so that nothing commits: its queue is bounded, what it refuses is not in the log, and everything
+//! resumes afterwards.
 
 use std::{
     collections::BTreeSet,
@@ -63,7 +63,7 @@ fn stands_still(process: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{process}/task")).unwrap();
     threads.filter_map(Result::ok).all(|thread| {
         let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-        // The state stands behind the name of the program, which is in brackets.
+        // The state follows the program's name, which is in parentheses.
         stat.rsplit(") ").next().is_some_and(|behind| behind.starts_with('T'))
     })
 }
@@ -119,7 +119,7 @@ async fn what_a_full_inbox_refuses_is_not_in_the_log_and_is_taken_when_it_is_sen
     }
     drop(standstill);
     for (sender, answer) in answers.join_all().await {
-        // What was taken is acknowledged now, or its fate is unknown where somebody else came to lead.
+        // Accepted submissions are acknowledged now, or their fate is unknown if the leader changed.
         assert!(answer.is_ok() || answer.as_ref().is_err_and(|it| reason(it) != "INBOX_FULL"), "{sender} was let in: {answer:?}");
     }
     // Behind this entry nothing of the above is on its way any more.
@@ -201,7 +201,7 @@ async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() 
         }
         received += 1;
     };
-    // Somebody else may have come to lead meanwhile. Whoever sends the rest again loses nothing.
+    // The leader may have changed meanwhile. Retrying the rest loses nothing.
     assert!(ended.is_ok() == (received == STREAMED as u64), "{received} receipts, then {ended:?}");
     for request in batches.into_iter().skip(received as usize) {
         repeat_through(&world, "streaming", request, &[0, 1, 2]).await;
@@ -331,7 +331,7 @@ async fn events_that_had_to_wait_are_told_of_when_they_are_in_the_log() {
     drop(lines);
     let waiting = tokio::task::spawn_blocking(move || feed.wait_with_output().unwrap()).await.unwrap();
     expect(&waiting, 5, "do not append the events up to line 258 again: they are in the log, or among the 2 events in the journal");
-    // Nothing that comes behind them gets into the journal, and nobody is told that it did.
+    // No later submission reaches the Raft log, and none is acknowledged.
     expect(
         &append("first", "4").wait_with_output().unwrap(),
         5,

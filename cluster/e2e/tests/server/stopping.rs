@@ -1,5 +1,5 @@
-//! What is stopped stays stopped, with the shipped rules in force: by operators and by rules, while writers write through every
-//! node, and leaders are killed. Asked of every answer as it comes, and of the whole log afterwards.
+//! Containment holds with the shipped rules active, whether set by operators or by rules, while writers use every node and leaders are
+//! killed. Checked on every response, and on the whole log afterwards.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ enum By {
     Hand(ContainmentAction, TargetKind, &'static str),
     /// A rule that one batch of events fires.
     Rule(fn() -> Vec<v1::Event>, &'static str),
-    /// Nobody: it goes on to the end.
+    /// Never contained: it runs to the end.
     Nobody,
 }
 
@@ -157,9 +157,9 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes a batch with an event about every subject, again and again, until nobody listens any more.
+    /// Keeps writing a batch with one event for each subject, until the receiver is dropped.
     ///
-    /// Panics when an event is allowed that was first sent after its subject was stopped, or denied where nobody stopped it.
+    /// Panics if an event first sent after its subject was contained is allowed, or one of an uncontained subject is denied.
     async fn run(mut self) {
         let mut turn = 0;
         while !self.answers.is_closed() {
@@ -331,7 +331,7 @@ async fn what_operators_and_rules_stopped_is_allowed_by_no_node_while_leaders_ar
 
 /// Reads the whole log: above the entry that stopped a subject nothing of it is allowed, below it something was.
 async fn check_log(world: &World, activated: u64, causes: &BTreeMap<&str, u64>) {
-    // Whoever answers has the newest entry published: an entry of its own says how many there are.
+    // The responding node has published the newest entry: an entry of its own gives the count.
     let last = world.command(
         &["alice"],
         Action::RegisterServer(v1::RegisterServer { tenant_id: TENANT.to_owned(), server_id: "last".to_owned(), ..Default::default() }),

@@ -1,4 +1,4 @@
-//! Logs that end, and successors that go on.
+//! Ending a log, and continuing in its successor.
 
 mod backup;
 mod loss;

@@ -1,4 +1,4 @@
-//! The tour of docs/start/tour.md, as somebody pastes it.
+//! Runs the commands of docs/start/tour.md as typed.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! What an operator does to a cluster that must not harm it: an upgrade of the log, and `init` where it must never be run.
+//! Operations that must not harm a cluster: upgrading the log, and running `init` on an existing node.
 
 use std::{
     fs,
@@ -43,7 +43,7 @@ async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version()
     let unknown = world.command(&["alice", "bob"], raise(3)).await.unwrap_err();
     assert!(unknown.message().contains("which knows apply version 2"), "{unknown:?}");
 
-    // Somebody who does not answer may be an older release.
+    // An unreachable node may run an older release.
     let down = (leader(&world, 0).await + 1) % 3;
     world.cluster.stop(down).await.unwrap();
     let asked = (down + 1) % 3;

@@ -9,7 +9,8 @@ use syn::Expr;
 
 use crate::{markdown, repository::Repository, source};
 
-const PROGRAMS: [&str; 6] = ["proofline", "proofline-node", "proofline-relay", "proofline-verify", "proofline-cluster", "proofline-witness"];
+const PROGRAMS: [&str; 6] =
+    ["proofline", "proofline-node", "proofline-relay", "proofline-verify", "proofline-cluster", "proofline-witness"];
 /// The heading of the options that every subcommand of `proofline` repeats.
 const GLOBAL_OPTIONS: &str = "Connection and output:";
 /// Wide enough that no example is wrapped, so that it can be copied.
@@ -63,7 +64,12 @@ impl HelpPages {
         for (words, help) in &self.0 {
             for (_, [flag, meaning, name]) in flag.captures_iter(help).map(|found| found.extract()) {
                 let program = words.first().map_or("", String::as_str);
-                rows.entry((name, program)).or_insert([format!("`{name}`"), format!("`{program}`"), format!("`{flag}`"), meaning.to_owned()]);
+                rows.entry((name, program)).or_insert([
+                    format!("`{name}`"),
+                    format!("`{program}`"),
+                    format!("`{flag}`"),
+                    meaning.to_owned(),
+                ]);
             }
         }
         Ok(markdown::table(["variable", "program", "flag", "meaning"], rows.into_values()))

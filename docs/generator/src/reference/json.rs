@@ -52,9 +52,12 @@ pub(super) fn openapi(yaml: &str) -> Result<String> {
                 rows.push([format!("{location} `{name}`"), kind, description(parameter)]);
             }
             let request = operation.get("requestBody").map(|body| ("request body".to_owned(), body));
-            for (label, body) in request.into_iter().chain(members(operation.get("responses")).map(|(code, body)| (format!("response {code}"), body))) {
+            for (label, body) in
+                request.into_iter().chain(members(operation.get("responses")).map(|(code, body)| (format!("response {code}"), body)))
+            {
                 let body = dereference(&api, body)?;
-                let kinds: Vec<_> = members(body.get("content")).filter_map(|(_, it)| Some(type_name(it.get("schema")?, &headings))).collect();
+                let kinds: Vec<_> =
+                    members(body.get("content")).filter_map(|(_, it)| Some(type_name(it.get("schema")?, &headings))).collect();
                 rows.push([label, kinds.join(" or "), description(body)]);
             }
             text += &(table(["part", "type", "meaning"], rows) + "\n");
@@ -73,7 +76,11 @@ fn dereference<'a>(document: &'a Value, value: &'a Value) -> Result<&'a Value> {
 fn section(heading: &str, schema: &Value, headings: &Headings<'_>) -> String {
     let mut rows = Vec::new();
     add_fields(schema, "", headings, &mut rows);
-    let body = if rows.is_empty() { format!("Type: {}\n", type_name(schema, headings)) } else { table(["field", "type", "always", "meaning"], rows) };
+    let body = if rows.is_empty() {
+        format!("Type: {}\n", type_name(schema, headings))
+    } else {
+        table(["field", "type", "always", "meaning"], rows)
+    };
     format!("{}\n\n{body}\n", format!("### {heading}\n\n{}", description(schema)).trim_end())
 }
 

@@ -58,7 +58,8 @@ fn located<'a, T>(parent: &[i32], list: i32, elements: &'a [T]) -> impl Iterator
 /// Lists the fields of `Facts`. A comment before a field begins a section, and the comment after it is its meaning.
 pub(super) fn facts() -> Result<String> {
     let files = files()?;
-    let find = |file| located(&[], FILE_MESSAGES, messages(file)).find(|(_, it)| it.name() == "Facts").map(|found| (Comments::new(file), found));
+    let find =
+        |file| located(&[], FILE_MESSAGES, messages(file)).find(|(_, it)| it.name() == "Facts").map(|found| (Comments::new(file), found));
     let (comments, (path, message)) = files.iter().find_map(find).context("there is no message Facts")?;
     let mut sections: Vec<(String, Vec<[String; 3]>)> = Vec::new();
     for (path, field) in located(&path, MEMBERS, &message.field) {
@@ -94,7 +95,8 @@ pub(super) fn contract() -> Result<String> {
         for (path, service) in located(&[], FILE_SERVICES, &file.service) {
             let message = |name, is_stream| format!("{}{}", if is_stream { "stream of " } else { "" }, link(name));
             let rows = located(&path, MEMBERS, &service.method).map(|(path, method)| {
-                let (request, response) = (message(method.input_type(), method.client_streaming()), message(method.output_type(), method.server_streaming()));
+                let (request, response) =
+                    (message(method.input_type(), method.client_streaming()), message(method.output_type(), method.server_streaming()));
                 [format!("`{}`", method.name()), request, response, comments.text(&path)]
             });
             services += &comments.heading(&format!("{} service", service.name()), &path);

@@ -112,7 +112,7 @@ pub fn is_chosen(bug: Bug) -> bool {
     CHOSEN.get().copied().flatten() == Some(bug)
 }
 
-/// Tells whether this node takes batches that nobody signed.
+/// Returns whether this node accepts unsigned batches.
 #[must_use]
 pub fn takes_forgeries() -> bool {
     is_chosen(Bug::EvilForgedEvent) || is_chosen(Bug::EvilSwappedEvents)

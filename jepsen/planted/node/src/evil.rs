@@ -1,4 +1,4 @@
-//! What an evil node says and does. Compiled into `proofline-node-planted` alone; one behaviour is chosen when it starts.
+//! The behaviours of a Byzantine node. Compiled only into `proofline-node-planted`; one is chosen at startup.
 //!
 //! It holds what one compromised node holds: the log key, its own node key, its place among the members. It does not hold the keys
 //! of collectors, operators, witnesses or other nodes. Each function gives back what it was given, unless its behaviour was chosen.
@@ -43,7 +43,7 @@ const PERIOD: Duration = Duration::from_millis(50);
 static FIRST: OnceLock<LatestCheckpoint> = OnceLock::new();
 static FORK: Mutex<Fork> = Mutex::new(Fork { begins_at: u64::MAX, second: None, published: BTreeMap::new() });
 
-/// Two histories. They part with the first containment, so that whoever tests this can watch from before.
+/// Two histories. They fork at the first containment, so that a test can observe from before the fork.
 struct Fork {
     /// Place in the Raft log of the first entry of which there are two.
     begins_at: u64,

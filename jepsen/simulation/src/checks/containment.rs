@@ -40,7 +40,7 @@ struct ContainmentInterval {
 /// The results of one scan of the log.
 #[derive(Default)]
 struct LogScan<'a> {
-    /// Who is directly above a session.
+    /// The parent of each session.
     parents: HashMap<&'a str, BTreeSet<&'a str>>,
     /// Every containment of a session.
     cases: HashMap<&'a str, Vec<ContainmentInterval>>,
@@ -199,7 +199,7 @@ fn check_real_time(reading: &RunIndex<'_>, walk: &LogScan<'_>, found: &mut Anoma
                 for above in above.entry(&event.session).or_insert_with(|| walk.above(&event.session)).iter().copied() {
                     for (acknowledged, from, request) in revoked.get(above).into_iter().flatten() {
                         let is_released = walk.cases.get(above).into_iter().flatten().any(|case| case.from == *from && case.to <= index);
-                        // Who is said to be above may have said so only later.
+                        // The parent may have recorded the spawn only later.
                         let was_above = *from < index && walk_at(reading, &event.session, above, index);
                         let is_wrong = *acknowledged < batch.invoked && !is_released && (was_above || index <= *from);
                         found.check(!is_wrong, || {

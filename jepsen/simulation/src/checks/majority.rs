@@ -17,7 +17,7 @@ pub(super) fn untouched(reading: &RunIndex<'_>) -> TimeIntervals {
     let mut nodes = lives(reading);
     for fault in history.faults.iter().filter(|fault| !fault.fault.is_of_relay()) {
         let touches_all = fault.targets.is_empty() || touches_every_link(fault);
-        // Whoever led when a node could not call the others was gone for a moment only.
+        // A leader that could not reach its peers was unavailable only briefly.
         let for_long = if fault.fault == Fault::CannotCall { 1 } else { usize::MAX };
         let touches = |node: &NodeId| touches_all || fault.targets.iter().take(for_long).any(|it| it == node);
         for (_, life) in nodes.iter_mut().filter(|(node, _)| touches(node)) {

@@ -18,7 +18,7 @@ use context::MutationContext;
 pub struct Mutation {
     /// What is done.
     pub name: &'static str,
-    /// Who must notice.
+    /// The predicates that must detect it.
     pub caught_by: Predicate,
     alter: fn(&mut MutationContext<'_>) -> Option<()>,
 }

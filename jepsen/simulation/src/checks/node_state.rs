@@ -7,7 +7,7 @@ use crate::history::{CheckpointSeen, Digest, NodeId};
 /// A node's final state.
 #[derive(Clone, Debug)]
 pub struct NodeState {
-    /// Who it is, as its directory says.
+    /// The node's identity, from its directory.
     pub node: NodeId,
     /// The log: exact bytes of each entry, from index 0 without a gap.
     pub log: Vec<Bytes>,
@@ -28,7 +28,7 @@ pub struct NodeState {
 pub struct RaftPosition {
     /// Raft term.
     pub term: u64,
-    /// Who led.
+    /// The leader.
     pub leader: u64,
     /// Index in the Raft log: not one of an entry.
     pub index: u64,

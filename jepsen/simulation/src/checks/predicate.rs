@@ -2,7 +2,7 @@ use std::fmt;
 
 macro_rules! predicates {
     ($($(#[$doc:meta])* $name:ident = $label:literal, $words:literal;)*) => {
-        /// What must be true of a run.
+        /// The predicates that must hold for a run.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Predicate {
             $($(#[$doc])* $name,)*

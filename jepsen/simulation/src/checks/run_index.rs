@@ -98,7 +98,7 @@ pub struct RunIndex<'a> {
     pub(crate) batches_of_entries: Vec<Option<usize>>,
     pub(crate) requests: Vec<RequestAttempts<'a>>,
     pub(crate) request_places: HashMap<Nonce, usize>,
-    /// Where commands and openings stand in the log.
+    /// The log indexes of commands and lane openings.
     pub(crate) request_indexes: HashMap<Nonce, u64>,
     /// Conflicting batches for one position, by lane and epoch.
     pub(crate) equivocations: HashMap<(&'a LaneId, u64), Vec<&'a Operation>>,

@@ -19,7 +19,7 @@ pub enum SimulatedFault {
     IsolateLeader,
     /// Two nodes do not hear each other, and hear all others.
     Bridge,
-    /// One node is heard by nobody, and hears all.
+    /// One node can receive but not send.
     Deaf,
     /// A clock is set.
     ClockSet,

@@ -88,7 +88,7 @@ pub(super) struct SimulatedPreVoteClient {
 
 impl PreVoteClient for SimulatedPreVoteClient {
     async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
-        // Whoever is getting a snapshot has less of the log, and is told so when it asks.
+        // A node that is receiving a snapshot lacks part of the log, and responds accordingly.
         if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
             return true;
         }

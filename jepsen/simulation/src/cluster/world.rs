@@ -63,7 +63,7 @@ impl Incarnation {
     /// Waits until the node does anything at all.
     pub(super) async fn pass(&self) -> Result<(), NodeCrashed> {
         let mut stalled = self.stalled.clone();
-        // Whoever could stall it is gone when it is dead.
+        // A crashed node cannot be stalled.
         drop(stalled.wait_for(|stalled| !*stalled).await);
         if self.is_alive() { Ok(()) } else { Err(NodeCrashed) }
     }
@@ -266,7 +266,7 @@ pub(super) fn open(disk: &Mutex<SimulatedDisk>) -> MutexGuard<'_, SimulatedDisk>
 /// How long the tasks of a dead life are waited for.
 const STOPPED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Ends a node between two instructions. What it had not synced is there or not, as the lot decides.
+/// Crashes a node between two instructions. Each unsynced write survives or is lost at random.
 pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
     let Some(running) = world.shared().running.remove(&node) else { return };
     running.life.end();

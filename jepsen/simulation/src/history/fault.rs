@@ -20,11 +20,11 @@ pub enum Fault {
     Isolate,
     /// The same, with the node that leads
     IsolateLeader,
-    /// The leader hears nobody, and everybody hears it
+    /// The leader can send but not receive
     DeafLeader,
     /// As deaf-leader, long enough for an election, and shorter than clients wait
     DeafLeaderBriefly,
-    /// Nobody hears the leader, and it hears everybody
+    /// The leader can receive but not send
     MuteLeader,
     /// The leader and another node lose the others, and up to 150 ms later each other
     Split,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{fault::Fault, value::NodeId};
 
-/// What a run was: the first line of its history.
+/// The first line of a history, which describes the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunHeader {
     /// Of this format: 1.
@@ -20,7 +20,7 @@ pub struct RunHeader {
     pub nodes: Vec<NodeId>,
     /// Faults that the schedule holds: each must be seen, or the run proves nothing.
     pub scheduled: Vec<Fault>,
-    /// When it began, by the machine's clock: for people.
+    /// The wall-clock start time, for display only.
     pub began_unix_ns: u64,
     /// What was tested: the revision of the sources, say.
     pub subject: String,

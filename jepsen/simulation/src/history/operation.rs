@@ -261,7 +261,7 @@ pub struct Observation {
 pub struct Operation {
     /// Number.
     pub id: OperationId,
-    /// Who asked.
+    /// The requesting process.
     pub process: Process,
     /// Whom.
     pub node: NodeId,

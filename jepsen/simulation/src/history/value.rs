@@ -102,7 +102,7 @@ impl Digest {
 /// One lane of one collector.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LaneId {
-    /// Who collects.
+    /// The collector.
     pub collector: String,
     /// Which lane.
     pub lane: u32,
@@ -111,7 +111,7 @@ pub struct LaneId {
 /// The coordinates of a batch: its idempotency key, under which it is appended at most once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BatchId {
-    /// Whose chain.
+    /// The lane.
     #[serde(flatten)]
     pub lane: LaneId,
     /// Assigned by the ledger.

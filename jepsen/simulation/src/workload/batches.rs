@@ -26,7 +26,7 @@ pub struct SignedBatch {
 
 /// One lane: its names and key, and the chain while it is open.
 pub struct LaneChain {
-    /// Whose lane it is, and which.
+    /// The collector and lane number.
     pub id: LaneId,
     origin: String,
     key: Arc<SigningKey>,

@@ -9,7 +9,7 @@ use crate::{
     random::Random,
 };
 
-/// Who acts in every session: containment goes along sessions here, not along agents.
+/// The agent of every session: containment follows sessions here, not agents.
 const AGENT: &str = "agent-1";
 
 /// A generated event, and its exact bytes.
@@ -33,7 +33,7 @@ pub struct EventGenerator {
 /// The kind of event to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// Words that nobody reads.
+    /// Filler text.
     Note,
     /// An action that is asked for before it is done.
     Intent,

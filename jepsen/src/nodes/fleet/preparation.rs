@@ -36,7 +36,7 @@ pub struct FleetPlan<'a> {
     pub disk_mebibytes: u64,
     /// Raft entries after which a node makes a snapshot.
     pub snapshot_entries: u64,
-    /// Whose time nodes go by.
+    /// The clock that the nodes use.
     pub clocks: WallClocks,
     /// Where the programs are.
     pub binaries: Binaries,

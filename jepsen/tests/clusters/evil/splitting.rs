@@ -78,7 +78,7 @@ async fn a_leader_that_shows_two_histories_is_found_out_by_both_halves() {
     }
     let SplitViews { world, here, there } = halves.expect("both halves find out");
 
-    // Each history alone satisfies a policy of two in three; together they are the proof that somebody signed both.
+    // Each history alone satisfies a two-of-three policy; together they prove that a node signed both.
     let policy = Policy::parse(&std::fs::read(world.plan().policy()).unwrap()).unwrap();
     let contradicts = |(size, note): &(&u64, &Vec<u8>)| there.get(*size).is_some_and(|other| text(other) != text(note));
     let (size, note) = here.iter().find(contradicts).expect("both published some size");

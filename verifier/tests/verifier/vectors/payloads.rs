@@ -1,4 +1,4 @@
-//! Payloads in `.evidence.zip`: given, erased, left out, and what somebody might say of them.
+//! Payloads in `.evidence.zip`: included, erased, omitted, and falsely described.
 
 use proofline_proto::v1;
 use prost::Message as _;

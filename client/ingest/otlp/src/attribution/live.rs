@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl TraceAttribution {
-    /// Finds the places of spans. `own` acts where nobody is named.
+    /// Attributes each span to a session and agent. `own` is the default where a span names no agent.
     pub(crate) fn live(spans: &[Span], tree: &SpanTree, own: Option<&str>) -> Self {
         let mut seats = Self::with_defaults(spans, tree, &TraceDefaults::default());
         let own = own.map(|id| {
@@ -41,7 +41,7 @@ impl TraceAttribution {
             let named = [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent));
             let [inside, around] = named.map(|agent| agent.filter(|_| sub_agent.is_none()).or(own));
             let inner = session(&mut seats, inside);
-            // Nobody starts a run that has no agent around it, as far as is known.
+            // A run with no known enclosing agent has no initiator.
             let outer = if around.is_some() { session(&mut seats, around) } else { inner };
             for (of, agent, session) in [(&mut seats.inside, inside, inner), (&mut seats.around, around, outer)] {
                 if let Some(seat) = of.get_mut(at) {
@@ -71,7 +71,7 @@ impl TraceAttribution {
         let trace = hex::encode(span.trace.0);
         let session_id = match agent {
             Some(agent) => joined(conversation.unwrap_or(&trace), agent),
-            // What nobody is known to have done is nobody else's session.
+            // An unattributed span joins no other session.
             None => joined(&trace, &hex::encode(span.id.0)),
         };
         self.named(span, session_id, conversation, opened)

@@ -11,12 +11,12 @@ use super::Dialect::{
 /// The meaning of an attribute, independent of its dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Field {
-    /// Who runs, or who is called.
+    /// The agent that runs, or is called.
     AgentId,
     AgentName,
     AgentVersion,
     AgentDescription,
-    /// Who acted, said by each span of it: counts also inside another agent's run.
+    /// The acting agent, named by each of its spans; also counts inside another agent's run.
     Actor,
     /// The agent that the whole process is, or for which a gateway passes something on.
     MainAgent,
@@ -55,7 +55,7 @@ pub enum Field {
     MemoryStore,
     MemoryRecord,
     MemoryCount,
-    /// Who takes over.
+    /// The agent that takes over.
     Target,
     Uri,
     ProtocolVersion,

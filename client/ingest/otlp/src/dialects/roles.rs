@@ -12,7 +12,7 @@ use super::Dialect::{self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli,
 pub enum SpanRole {
     /// An agent at work, or called.
     Agent,
-    /// Several steps or agents: nobody acts in its own name.
+    /// A group of steps or agents, which has no actor of its own.
     Workflow,
     ToolCall,
     ModelCall,
@@ -26,7 +26,7 @@ pub enum SpanRole {
     Connection,
     /// A resource of an MCP server is read.
     ResourceRead,
-    /// Somebody allowed or refused a tool call.
+    /// A tool call was allowed or refused.
     Decision,
     /// More about the span that it belongs to.
     Detail,
@@ -166,12 +166,12 @@ static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, Vec<u16>, FixedState>> = Laz
     by_attribute
 });
 
-/// Tells whether a sign may stand in an attribute.
+/// Returns whether a marker may occur in an attribute.
 pub(crate) fn is_role_attribute(attribute: &str) -> bool {
     BY_ATTRIBUTE.contains_key(attribute)
 }
 
-/// Returns where the first sign that fits stands in [`ACTS`].
+/// Returns the position in [`ACTS`] of the first matching marker.
 pub(crate) fn first(attribute: &str, value: &str) -> Option<u16> {
     let fits = |at: &&u16| ACTS.get(usize::from(**at)).is_some_and(|sign| sign.fits(value));
     BY_ATTRIBUTE.get(attribute)?.iter().find(fits).copied()

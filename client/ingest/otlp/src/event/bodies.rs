@@ -138,7 +138,7 @@ fn status(span: &Span) -> v1::OutcomeStatus {
         (_, Some("cancelled" | "canceled"), _) => v1::OutcomeStatus::Cancelled,
         (SpanStatus::Failed, ..) | (_, Some(_), _) | (.., Some("false")) => v1::OutcomeStatus::Failed,
         _ if http >= 400 => v1::OutcomeStatus::Failed,
-        // Nobody saw how it ended.
+        // The outcome was not observed.
         (SpanStatus::Unset, None, None) if span.end_unix_ns.is_none() => v1::OutcomeStatus::Unknown,
         (SpanStatus::Unset, None, _) => v1::OutcomeStatus::Succeeded,
     }

@@ -1,4 +1,4 @@
-//! Events in a line each, for people who compare them.
+//! One line for each event, for comparison.
 
 use proofline_proto::v1::{self, event::Body};
 

@@ -87,7 +87,7 @@ impl<'a> LineParser<'a> {
         while let Some(it) = self.peek() {
             match it {
                 ' ' | '\t' | '\r' => drop(self.bump()),
-                // The line goes on below.
+                // A line continuation.
                 '\\' if self.eat("\\\n") => (),
                 '#' => self.at += self.rest().find('\n').unwrap_or(self.rest().len()),
                 '<' | '>' if !self.opens_process() => self.redirection(&mut command),
@@ -188,7 +188,7 @@ impl<'a> LineParser<'a> {
         }
     }
 
-    /// Reads what begins with a dollar. A variable stays as it is: nobody knows what it holds.
+    /// Parses a `$` expansion. A variable is kept literally, because its value is unknown.
     fn expansion(&mut self, word: &mut String) {
         self.bump();
         word.push('$');
@@ -309,7 +309,7 @@ fn end(commands: &mut Vec<ShellCommand>, command: &mut ShellCommand, pipes: bool
     // Brackets and ends of loops lie between a pipe and what writes into it.
     command.is_piped = pipes || (ended.words.is_empty() && ended.is_piped);
     match commands.last_mut() {
-        // What stands behind them is said of what is in them.
+        // Their suffix applies to their content.
         Some(last) if ended.words.is_empty() => last.redirections.append(&mut ended.redirections),
         None if ended.words.is_empty() && ended.redirections.is_empty() => (),
         Some(_) | None => commands.push(ended),

@@ -7,7 +7,7 @@ fn of(line: &str) -> Vec<String> {
     commands(&line.into())
 }
 
-/// Whether a line runs a command, wherever in it that stands. What `find` runs ends with a word of its own.
+/// Whether a line runs a command anywhere in it. The command that `find` runs ends with a terminator argument.
 fn runs(line: &str, command: &str) -> bool {
     of(line).iter().any(|it| it.strip_prefix(command).is_some_and(|rest| rest.is_empty() || rest == " ;"))
 }

@@ -1,7 +1,7 @@
 //! An ordinary coding session, with dangerous calls in it, through map, rules and ledger, as each agent would have it.
 //!
-//! `session.txt` has a call in each line: what is done, and of what. A line that begins with `ask` needs somebody's yes, one that
-//! begins with `deny RULE:` is denied, one that begins with `child` is a sub-agent's.
+//! Each line of `session.txt` is a call: a verb and its object. The prefix `ask` expects an approval request, `deny RULE:` a denial, and
+//! `child` marks a sub-agent's call.
 
 use proofline_ledger::{Rehearsal, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};

@@ -122,7 +122,7 @@ impl PolicyInputs<'_> {
         let first = TreeSize(logs::first(log.ended.first().map_or(log.log, |(ended, _)| ended.number())));
         let unread = self.present.former().iter().filter(|set| set.last().size < first && self.present.ended(&set.last().origin).is_some());
         let policy = log.policy(newest.head())?.with_former(unread.cloned().chain(self.former_sets(log)?).collect());
-        // What the present policy says of a log comes last: it has paths, and may know of more lost entries.
+        // The current trust policy's data on a log comes last: it has paths, and may list more lost entries.
         let ended = log.ended.iter().map(|(ended, _)| ended).chain(self.present.ended_logs(newest.origin.as_str()));
         let mut policy = ended.cloned().fold(policy, Policy::with_ended);
         let vouched = self.vouched(log, &policy)?;

@@ -88,7 +88,7 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
     let (action, outcome) = match selected.body {
         Body::ActionIntent(_) => (Some(selected), outcome_of(&events, &selected.event.event_id)),
         Body::ActionOutcome(it) => (intent_named(&events, &it.intent_event_id), Some(selected)),
-        // What only a target or a provider reports is action and outcome in one.
+        // An event that only a target or a provider reports is both action and outcome.
         Body::DataAccess(_) | Body::ModelCall(_) | Body::MemoryAccess(_) => (Some(selected), Some(selected)),
         _ => return Err(NotAnAction(at)),
     };

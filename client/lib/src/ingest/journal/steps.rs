@@ -9,7 +9,7 @@ use crate::ingest::{lane::LaneName, source::SourceKey};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Submission(pub(crate) u64);
 
-/// What a batch is for.
+/// The purpose of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Its events record what has happened.

@@ -162,7 +162,7 @@ async fn servers_and_tools_are_recorded_once_until_they_change() {
 #[tokio::test]
 async fn without_a_relay_that_may_record_it_no_call_goes_through() {
     let (gate, by, told) = relay(OUTSIDE).await;
-    // Bound, so that no other test gets the port, but nobody listens.
+    // Bound but not listening, so that no other test gets the port.
     let unused = tokio::net::TcpSocket::new_v4().unwrap();
     unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let left = unused.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! Somebody is woken by an approval that waits, and answers with the command in the message.
+//! A pending approval pages a responder, who runs the command in the message.
 
 use proofline_ledger::ENGINE;
 
@@ -45,7 +45,7 @@ async fn a_webhook_names_approvals_and_findings_and_its_command_answers() {
     let text = question["data"]["text"].as_str().unwrap();
     assert!(text.contains("asks for an approval for u-1: books") && text.contains("A payment above 10 (pays)"), "{text}");
 
-    // As somebody would who was woken: the command of the message, with a reason and a key.
+    // As a paged responder would: the command from the message, with a reason and a key.
     let command = question["data"]["command"].as_str().unwrap().replace("REASON", "known").replace("NAME=KEY_FILE", &key("rita"));
     let typed: Vec<&str> = command.split(' ').skip(1).collect();
     cli(&world, &typed);

@@ -1,4 +1,4 @@
-//! Somebody else's code looks at what was sent: PyJWT at security events, `cryptography` at webhooks.
+//! Third-party libraries verify the messages: PyJWT for security events, `cryptography` for webhooks.
 
 use std::{
     path::Path,

@@ -1,4 +1,4 @@
-//! A receiver over TLS that answers as it is told, and remembers everything that came.
+//! A TLS receiver with scripted responses that records every request.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ pub(crate) struct Got {
 pub(crate) enum Reply {
     /// Status, further header lines, body.
     Answer(u16, &'static str, String),
-    /// Nothing until the sender is told so, then a hang-up.
+    /// No response until the sender is signalled, then a disconnect.
     Hold(watch::Receiver<bool>),
     /// A hang-up at once.
     HangUp,

@@ -124,7 +124,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
         for line in answers {
             let (id, said) = line.split_once(' ').unwrap();
             let found = logged.get(id).unwrap_or_else(|| panic!("{id} was answered {said}, and is not in the log"));
-            // A no that nobody heard stays there, too: it was asked for again.
+            // A denial whose response was lost stays in the log too, beside the retry.
             let is_so = if said == "go" { found == &["allow"] } else { found.iter().all(|it| it == "deny") };
             assert!(is_so, "{id} was answered {said}: {found:?}");
             assert_eq!(logged.get(&format!("{id}-event")).map(Vec::len), Some(1), "the event of {id}");
@@ -141,8 +141,8 @@ async fn kills_lose_nothing_and_let_nothing_through() {
     assert!(answered > 10 && ran > 5, "too little happened: {answered} answers, {ran} calls");
 }
 
-/// Returns the verdicts of what a session's entries say of each id of the caller's, but for questions whose answer nobody heard: they are
-/// there with the outcome CANCELLED, and were asked again.
+/// Returns the verdicts in a session's entries by caller id. Requests whose response was lost are skipped: they have the outcome CANCELLED,
+/// and were retried.
 fn logged(relayed: &Relayed, session: &str) -> BTreeMap<String, Vec<String>> {
     let shown = relayed.session(session);
     let mut logged = BTreeMap::<String, Vec<String>>::new();

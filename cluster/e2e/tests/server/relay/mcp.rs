@@ -84,7 +84,7 @@ struct Served {
     answering: Arc<Mutex<Option<mpsc::UnboundedSender<String>>>>,
 }
 
-/// Serves on any port. An answer begins with a notification, and goes on when the test says so.
+/// Serves on a free port. A response starts with a notification, and continues when the test releases it.
 async fn serve(served: Served) -> String {
     let answer = move |headers: HeaderMap, body: Bytes| {
         let served = served.clone();

@@ -1,4 +1,4 @@
-//! What `proofline-node recover` refuses. The fault harness has the losses themselves.
+//! The refusals of `proofline-node recover`. The fault harness tests the losses themselves.
 
 use std::process::{Command, Output};
 
@@ -57,7 +57,7 @@ async fn a_recovery_needs_the_newest_survivor_the_newest_registrars_and_a_new_ro
     let survivor = world.node(2).clone();
     world.cluster.plan.new_peer_root(&survivor).unwrap();
     expect(&begin(&world, "by-bob"), 1, "\"bob\"");
-    // The second time is what somebody does after a crash.
+    // The second run is the retry after a crash.
     for _ in 0..2 {
         expect(&begin(&world, "by-erin"), 0, "every action is denied");
     }

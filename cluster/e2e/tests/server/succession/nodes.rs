@@ -1,4 +1,4 @@
-//! What the nodes do when a log ends.
+//! The nodes' behaviour when a log ends.
 
 use std::{fs, sync::Arc};
 

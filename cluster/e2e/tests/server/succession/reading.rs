@@ -85,7 +85,7 @@ async fn the_oldest_checkpoint_checks_the_newest_evidence_and_old_keys_forge_not
         fs::write(world.plan().root.join("forged.checkpoint"), &forged).unwrap();
         audit(&world, "verify new.zip --consistent-with forged.checkpoint", UNDECIDED, "consistency");
         audit(&world, "node policy --out forged.policy --for forged.checkpoint", UNDECIDED, "does not begin with");
-        // Somebody who was shown it before the change learns that there were two histories.
+        // A client that saw it before the change detects the two histories.
         let held = serde_json::json!({ "schema": "proofline.held/v1", "checkpoints": { oldest.origin.as_str(): forged } });
         fs::write(world.plan().root.join("fooled.json"), held.to_string()).unwrap();
         audit(&world, "checkpoint --held fooled.json", PROVEN_WRONG, "REWRITTEN");
