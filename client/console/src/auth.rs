@@ -99,9 +99,9 @@ impl AuthGate {
         if !peer.is_own_account {
             Some("This console belongs to another account of this machine.".to_owned())
         } else if header(request, "host") != Some(&host) {
-            Some(format!("The console answers only at http://{host}/."))
+            Some(format!("The console is served only at http://{host}/."))
         } else {
-            (!is_own_origin || is_embedded).then(|| "The console answers no request of another page.".to_owned())
+            (!is_own_origin || is_embedded).then(|| "The console rejects requests from other pages.".to_owned())
         }
     }
 

@@ -58,12 +58,12 @@ impl Loadable<ContainmentIndex> {
 
     /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
     pub(crate) fn state(&self, at: &RequestContext, subject: &v1::Target, lineage: &LineageTrace, otherwise: Tone) -> Markup {
-        let case = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
+        let containment = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
         if let Some(WithBasis { value: VerifiedContainment { index, change }, basis }) = verified_containment(subject, lineage) {
             return note(
                 Tone::Proven,
                 html! {
-                    strong { "Stopped. " } (case(change.containment_id)) " holds " (at.named_target(subject)) " since entry " (at.entry(index))
+                    strong { "Stopped. " } (containment(change.containment_id)) " covers " (at.named_target(subject)) " since entry " (at.entry(index))
                     " (" (words(change.action())) ": " (text(&change.reason)) "). " (html::basis(&basis))
                 },
             );
@@ -74,17 +74,17 @@ impl Loadable<ContainmentIndex> {
                 (_, Some(main)) => {
                     let by = known.get(main.containment_id).and_then(|by| Some((by.subject()?, &by.reason)));
                     let text = html! {
-                        strong { "Stopped, but not proven on this page. " } (case(main.containment_id))
-                        @if let Some((target, reason)) = by { " holds " (at.named_target(target)) " (" (words(main.action())) ": " (text(reason)) ")" } ". "
+                        strong { "Stopped (unverified). " } (containment(main.containment_id))
+                        @if let Some((target, reason)) = by { " covers " (at.named_target(target)) " (" (words(main.action())) ": " (text(reason)) ")" } ". "
                     };
                     (Tone::Open, text)
                 }
-                (ContainmentState::NotContained, None) => (otherwise, html! { strong { "Not stopped. " } "No containment holds " (named) ". " }),
+                (ContainmentState::NotContained, None) => (otherwise, html! { strong { "Not stopped. " } "No containment covers " (named) ". " }),
                 (ContainmentState::TooWide, None) => {
                     (Tone::Open, html! { strong { "Blocked. " } "The ledger denies every event of " (named) ": it has too many ancestors to check. " })
                 }
                 (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
-                    (Tone::Open, html! { strong { "Unknown. " } "No node has said whether a containment covers " (named) ". Nodes before 0.3.0 cannot. " })
+                    (Tone::Open, html! { strong { "Unknown. " } "No node has reported whether a containment covers " (named) ". Nodes before 0.3.0 cannot. " })
                 }
             };
             note(tone, html! { (text) (self.basis()) })
@@ -106,22 +106,22 @@ impl Loadable<ContainmentIndex> {
                             _ if run.has_ended => "ended",
                             (ContainmentState::NotContained, None) => (badge(Tone::Open, "may still act")),
                             (ContainmentState::TooWide, None) => "blocked",
-                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => span.muted { "not known" },
+                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => span.muted { "unknown" },
                         }
                     }
                 }
             }
         };
         html! {
-            (html::table(&["Session", "Who", "Last event", "The node says"], lineage.none(none), rows))
+            (html::table(&["Session", "Actor", "Last event", "Status (unverified)"], lineage.none(none), rows))
             @if tree.len() > SESSIONS_SHOWN { p.muted { "The first " (SESSIONS_SHOWN) " of " (lineage.total(tree.len(), "session")) "." } }
         }
     }
 }
 
 /// A button that leads to the preview of a command.
-pub(crate) fn decide(at: &RequestContext, deed: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
+pub(crate) fn decide(at: &RequestContext, operation: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
     let incident = if at.path == "/incident" { at.query.text("id") } else { "" };
-    let address = at.address("/decide", &QueryParams::of("do", deed).and("id", id).and("incident", incident));
-    html! { a.button.grave[matches!(deed, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
+    let address = at.address("/decide", &QueryParams::of("do", operation).and("id", id).and("incident", incident));
+    html! { a.button.grave[matches!(operation, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
 }

@@ -64,7 +64,7 @@ impl ConsoleState {
     async fn roles(&self) -> Result<ProfileRoles> {
         let known = locked(&self.roles).clone();
         let roles = match known {
-            Some((asked, roles)) if asked.elapsed() < ROLES_CACHE_TTL && !roles.tenants.is_empty() => return Ok(roles),
+            Some((loaded_at, roles)) if loaded_at.elapsed() < ROLES_CACHE_TTL && !roles.tenants.is_empty() => return Ok(roles),
             Some((_, roles)) => self.fetch_roles().await.unwrap_or(roles),
             None => self.fetch_roles().await?,
         };
@@ -73,9 +73,9 @@ impl ConsoleState {
     }
 
     /// Stores a flash, and returns its id.
-    pub(crate) fn keep(&self, slip: Flash) -> Result<String> {
+    pub(crate) fn keep(&self, flash: Flash) -> Result<String> {
         let (id, mut slips) = (random_id()?, locked(&self.flashes));
-        slips.push_front((id.clone(), slip));
+        slips.push_front((id.clone(), flash));
         slips.truncate(FLASHES_MAX);
         Ok(id)
     }
@@ -96,8 +96,8 @@ pub(crate) struct RequestContext {
 
 impl RequestContext {
     pub(crate) fn new(console: &Arc<ConsoleState>, path: &str, query: QueryParams) -> Self {
-        let slip =
-            locked(&console.flashes).iter().find(|(id, _)| id == query.text("slip")).map(|(_, slip)| slip.clone()).unwrap_or_default();
+        let flash =
+            locked(&console.flashes).iter().find(|(id, _)| id == query.text("flash")).map(|(_, flash)| flash.clone()).unwrap_or_default();
         // The link about a kill switch for all tenants names "*".
         let tenant = query.get("tenant").into_iter().chain(console.tenant.as_deref()).find(|it| *it != "*").unwrap_or_default().to_owned();
         Self {
@@ -106,7 +106,7 @@ impl RequestContext {
             query,
             tenant,
             roles: ProfileRoles::default(),
-            flash: slip,
+            flash,
             view: String::new(),
         }
     }
@@ -144,10 +144,10 @@ impl RequestContext {
     }
 
     /// Returns the address that reloads this page's data.
-    pub(crate) fn again(&self) -> String {
+    pub(crate) fn refresh_address(&self) -> String {
         self.address(
             &self.path,
-            &self.query.without(if self.flash.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "slip"] }),
+            &self.query.without(if self.flash.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "flash"] }),
         )
     }
 

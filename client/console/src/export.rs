@@ -8,7 +8,7 @@ use crate::{context::RequestContext, html, options::ExportStatus, params::QueryP
 /// A button that exports the result of a lineage query, or the proof of one entry if the query has the field `index`.
 pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
     // Encoded as one field, because browsers change the line breaks in a field.
-    let fields = QueryParams::of("question", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    let fields = QueryParams::of("query", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
     html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
 
 /// Returns the name and the content of the file.
 pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
-    let (params, directory) = (QueryParams::parse(at.query.text("question").as_bytes()), private_directory()?);
+    let (params, directory) = (QueryParams::parse(at.query.text("query").as_bytes()), private_directory()?);
     let (path, operations) = (directory.path().join("evidence"), &at.console.operations);
     let (name, status) = if let Some(index) = params.number("index")? {
         (format!("{index}.tlog-proof"), operations.export_proof(index, path.clone()).await?)

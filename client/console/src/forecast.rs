@@ -12,35 +12,35 @@ pub(crate) fn forecast(outlets: &OutletList, change: &v1::Containment, session: 
     let rows = html! {
         @for status in &outlets.outlets {
             @if let Some(outlet) = &status.outlet {
-                tr { td { (text(&outlet.outlet_id)) } td { (told(outlet, change, &session)) " " (trouble(status)) } }
+                tr { td { (text(&outlet.outlet_id)) } td { (outlet_effect(outlet, change, &session)) " " (problems(status)) } }
             }
         }
     };
-    html::table(&["Outlet", "Effect"], "No outlet is registered, so no other system will hear of it.", rows)
+    html::table(&["Outlet", "Effect"], "No outlets are registered, so no other system will be notified.", rows)
 }
 
-fn told(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Markup {
+fn outlet_effect(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Markup {
     let (messages, is_release) = (foretell(outlet, change, session), change.change() == v1::ContainmentChange::Released);
     match &outlet.kind {
-        _ if outlet.escalations_only => html! { "It gets only messages that another outlet cannot deliver." },
+        _ if outlet.escalations_only => html! { "Receives only escalations." },
         Some(Kind::SharedSignals(_)) if is_release => {
-            html! { "The identity provider is not told of a release. What it ended stays ended." }
+            html! { "The identity provider is not notified of a release. What it ended stays ended." }
         }
-        _ if messages.is_empty() => html! { "It gets no message." },
+        _ if messages.is_empty() => html! { "Not notified." },
         Some(Kind::SharedSignals(stream)) => html! {
             @for message in &messages {
                 @match message {
                     SignalRoute::Here(signal) => (effect(signal, stream.subject_form())),
                     SignalRoute::Elsewhere(signal) => {
-                        strong { "The identity provider gets no message about " (text(signal.target.as_ref().map_or("", |it| &it.id))) ": " }
+                        strong { "The identity provider is not notified about " (text(signal.target.as_ref().map_or("", |it| &it.id))) ": " }
                         "this stream names only people and credentials. "
                     }
                 }
             }
-            @if messages.iter().any(|it| matches!(it, SignalRoute::Here(_))) { "It is not told of a release." }
+            @if messages.iter().any(|it| matches!(it, SignalRoute::Here(_))) { "It is not notified of a release." }
         },
-        _ if is_release => html! { "The webhook gets the release and your reason." },
-        _ => html! { "The webhook gets the containment and your reason. It also gets a later release." },
+        _ if is_release => html! { "The webhook receives the release and your reason." },
+        _ => html! { "The webhook receives the containment, your reason, and any later release." },
     }
 }
 
@@ -63,9 +63,9 @@ fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
 }
 
 /// Renders the problems that keep an outlet from sending.
-pub(crate) fn trouble(status: &v1::OutletStatus) -> Markup {
+pub(crate) fn problems(status: &v1::OutletStatus) -> Markup {
     html! {
-        @if status.state() != v1::OutletState::Active { (badge(Tone::Bad, format!("{}: messages wait", words(status.state())))) " " }
+        @if status.state() != v1::OutletState::Active { (badge(Tone::Bad, format!("{}: messages queued", words(status.state())))) " " }
         @for node in status.nodes.iter().filter(|it| !it.problem.is_empty()) {
             div { (badge(Tone::Open, format!("node {}", node.node_id))) " " (text(&node.problem)) }
         }

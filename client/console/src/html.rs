@@ -168,7 +168,7 @@ impl RequestContext {
     }
 
     pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
-        let Some(principal) = principal.filter(|it| !it.subject.is_empty()) else { return text_or("", "nobody named") };
+        let Some(principal) = principal.filter(|it| !it.subject.is_empty()) else { return text_or("", "unknown person") };
         let key =
             if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) };
         html! { a href=(self.address_of(Dimension::Principal, &key)) { (text(&principal.subject)) } }
@@ -191,11 +191,11 @@ impl RequestContext {
             @match decision.verdict() {
                 Verdict::Allow | Verdict::Unspecified => span.muted { "allowed" },
                 Verdict::Deny => (badge(Tone::Bad, "denied")),
-                Verdict::RequireApproval => (badge(Tone::Open, "needs an approval")),
-                Verdict::StepUp => (badge(Tone::Open, "needs a new sign-in")),
+                Verdict::RequireApproval => (badge(Tone::Open, "approval required")),
+                Verdict::StepUp => (badge(Tone::Open, "sign-in required")),
             }
             @for finding in &decision.findings { " " small { (self.name(Dimension::Rule, &finding.rule_id)) } }
-            @if let Some(first) = entry.same_call_as() { " " small { "the call of entry " (self.entry(first.0)) } }
+            @if let Some(first) = entry.same_call_as() { " " small { "same call as entry " (self.entry(first.0)) } }
         }
     }
 
@@ -211,7 +211,7 @@ impl RequestContext {
     /// A form that uploads a file to this page.
     pub(crate) fn upload(&self, label: &str, button: &str) -> Markup {
         html! {
-            form.fields method="post" enctype="multipart/form-data" action=(self.link("/file", "back", self.again())) {
+            form.fields method="post" enctype="multipart/form-data" action=(self.link("/file", "back", self.refresh_address())) {
                 label.long { (label) input type="file" name="file" required; }
                 button { (button) }
             }

@@ -77,7 +77,7 @@ pub(crate) fn closed(port: u16) -> Markup {
             main.closed {
                 img src="/static/icon.svg" alt="" width="48" height="48";
                 h1 { "Open a session" }
-                p.lead { "Choose " strong { "Proofline Console" } " in the menu of your desktop. It opens the page that you asked for." }
+                p.lead { "Choose " strong { "Proofline Console" } " in the menu of your desktop. It opens the page that you requested." }
                 p.muted { "Without a menu, run " code { (line) } "." }
             }
         }
@@ -106,7 +106,7 @@ pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus)
                     }
                 }
                 @if !status.is_loaded {
-                    noscript { (html::note(Tone::Open, html! { "This answer is unfinished. " a href=(at.address(&at.path, &same)) { "Show the rest" } })) }
+                    noscript { (html::note(Tone::Open, html! { "This page is still loading. " a href=(at.address(&at.path, &same)) { "Show the rest" } })) }
                 }
                 @if let Some(Err(problem)) = &status.checkpoint { div role="alert" data-key="checkpoint" { (problem) } }
                 @if let Some(problem) = &status.problem { (problem) } @else { (page.body) }
@@ -120,7 +120,7 @@ pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus)
 fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
     html! {
         header.top {
-            a.skip href="#main" { "Skip to the content" }
+            a.skip href="#main" { "Skip to content" }
             div.bar {
                 span.brand { img src="/static/icon.svg" alt="" width="22" height="22"; "Proofline" }
                 nav aria-label="Screens" {
@@ -130,8 +130,8 @@ fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
                 }
                 form role="search" action="/search" {
                     (html::hidden(&QueryParams::of("tenant", &at.tenant)))
-                    input type="search" name="q" value=(at.query.text("q")) required aria-label="Id to look up" placeholder="Session, agent, person, any id";
-                    button { "Look up" }
+                    input type="search" name="q" value=(at.query.text("q")) required aria-label="Search by id" placeholder="Session, agent, person, any id";
+                    button { "Search" }
                 }
             }
             div.standing {
@@ -156,19 +156,19 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
                     StreamStatus::From(node) => { "Live from " (html::node(node)) }
                     StreamStatus::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
                     StreamStatus::Never => (badge(Tone::Open, "Not live")),
-                    StreamStatus::Off => { @if !status.is_loaded { "Asking…" } }
+                    StreamStatus::Off => { @if !status.is_loaded { "Loading…" } }
                 }
             }
             span.disconnected { (badge(Tone::Open, "Not live")) }
             label.pause { input id="pause" type="checkbox"; "Pause" }
-            a href=(at.again()) { "Ask again" }
+            a href=(at.refresh_address()) { "Refresh and verify" }
         }
         span.checkpoint {
             @match &status.checkpoint {
                 Some(Ok(checkpoint)) => {
                     @let signed = checkpoint.cosigners.iter().map(|it| it.unix_s.saturating_mul(SECOND_NS)).min();
                     (badge(Tone::Proven, html! {
-                        "Log proven until entry " (checkpoint.size.0.saturating_sub(1)) @if let Some(signed) = signed { ", " (html::time(signed)) " UTC" }
+                        "Log verified through entry " (checkpoint.size.0.saturating_sub(1)) @if let Some(signed) = signed { ", " (html::time(signed)) " UTC" }
                     }))
                 }
                 Some(Err(_)) => (badge(Tone::Bad, "No verified checkpoint")),
@@ -184,12 +184,12 @@ fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
     html! {
         footer {
             @if !lines.is_empty() {
-                h2 { "The same on the command line" }
+                h2 { "Equivalent commands" }
                 @for line in lines { pre.command { (line.clone().option("profile", profile.display())) } }
             }
             p.muted {
-                "Green means that this console verified a proof against your policy. \"Word of\" means that one node says so, without a proof. "
-                "Times are in UTC. The log records that you read."
+                "Green means that this console verified a proof against your trust policy. \"Unverified\" means that one node reported it, without a proof. "
+                "Times are in UTC. Your queries are recorded in the log."
             }
         }
     }

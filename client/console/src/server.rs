@@ -102,18 +102,18 @@ async fn page(State(site): SharedState, uri: Uri) -> Response {
         let error = anyhow!(
             "the link is for the ledger {theirs}, and this console shows {ours}. Stop it, and start `proofline console` with a profile of the other ledger"
         );
-        return failed(&site.visit(&Uri::default()), StatusCode::CONFLICT, "This console is of another ledger", error);
+        return failed(&site.visit(&Uri::default()), StatusCode::CONFLICT, "This console shows another ledger", error);
     }
     let Some(open) = screens::at(&at.path) else {
-        return failed(&at, StatusCode::NOT_FOUND, "No such page", anyhow!("the console has no page at this address"));
+        return failed(&at, StatusCode::NOT_FOUND, "Page not found", anyhow!("the console has no page at this address"));
     };
     let (found, id) = (at.find_tenant().await, random_id());
     // These two pages are of use without a tenant.
     match if matches!(at.path.as_str(), "/cluster" | "/command") { id } else { found.and(id) } {
         Ok(id) => at.view = id,
-        Err(error) => return failed(&at, StatusCode::SERVICE_UNAVAILABLE, "Nothing can be shown", error),
+        Err(error) => return failed(&at, StatusCode::SERVICE_UNAVAILABLE, "Console unavailable", error),
     }
-    let (view, within) = match site.view(&at).filter(|view| view.visit.again() == at.again()) {
+    let (view, within) = match site.view(&at).filter(|view| view.visit.refresh_address() == at.refresh_address()) {
         Some(view) => (view, REST_WITHIN),
         None => (site.keep(open(at.clone())), FIRST_VIEW_AFTER),
     };
@@ -124,9 +124,9 @@ async fn page(State(site): SharedState, uri: Uri) -> Response {
 
 /// Sends the whole page again whenever it has changed.
 async fn live(State(site): SharedState, uri: Uri) -> Response {
-    let asked = site.visit(&uri);
-    let Some(view) = site.view(&asked) else { return StatusCode::GONE.into_response() };
-    let (at, mut status) = (RequestContext { query: asked.query, flash: asked.flash, ..view.visit.clone() }, view.status.clone());
+    let request = site.visit(&uri);
+    let Some(view) = site.view(&request) else { return StatusCode::GONE.into_response() };
+    let (at, mut status) = (RequestContext { query: request.query, flash: request.flash, ..view.visit.clone() }, view.status.clone());
     status.mark_changed();
     let updates = stream::unfold((view.watch(), at, status, String::new()), |(watcher, at, mut status, sent)| async move {
         loop {
@@ -152,20 +152,20 @@ async fn file(State(site): SharedState, uri: Uri) -> Response {
     let at = site.visit(&uri);
     match at.flash.file.clone() {
         Some(bytes) => attachment(&format!("{}.command", at.query.text("name")), bytes),
-        None => failed(&at, StatusCode::GONE, "The file is gone", anyhow!("the console no longer has this file: sign the command again")),
+        None => failed(&at, StatusCode::GONE, "File expired", anyhow!("the console no longer has this file: sign the command again")),
     }
 }
 
 /// Redirects to the result of a form, or back to the form with the error.
 fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
-    let (address, slip) = done.unwrap_or_else(|error| {
+    let (address, flash) = done.unwrap_or_else(|error| {
         let typed = QueryParams::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
         (local(at.query.text("back")).to_owned(), Flash { message: Some(Err(at.error(&error).text)), typed, file: at.flash.file.clone() })
     });
     let (path, query) = address.split_once('?').unwrap_or((&address, ""));
-    match at.console.keep(slip) {
+    match at.console.keep(flash) {
         Ok(id) => {
-            Redirect::to(&format!("{path}?{}", QueryParams::parse(query.as_bytes()).without(&["slip"]).and("slip", id))).into_response()
+            Redirect::to(&format!("{path}?{}", QueryParams::parse(query.as_bytes()).without(&["flash"]).and("flash", id))).into_response()
         }
         Err(error) => failed(at, StatusCode::INTERNAL_SERVER_ERROR, "The result cannot be shown", error),
     }

@@ -42,7 +42,7 @@ fn signer(at: &RequestContext) -> Result<&SignerKey> {
 }
 
 /// The form for a new command, or without `action` for the file of this page. It carries the command that the page describes.
-pub(crate) fn form(at: &RequestContext, action: Option<&Action>, beside: Markup, button: &str) -> Markup {
+pub(crate) fn form(at: &RequestContext, action: Option<&Action>, extra: Markup, button: &str) -> Markup {
     let signer = match signer(at) {
         Ok(signer) => signer,
         Err(error) => {
@@ -51,7 +51,7 @@ pub(crate) fn form(at: &RequestContext, action: Option<&Action>, beside: Markup,
     };
     let subject = match action {
         Some(action) => QueryParams::of("command", hex::encode(v1::Command { action: Some(action.clone()) }.encode_to_vec())),
-        None => QueryParams::of("slip", at.query.text("slip")),
+        None => QueryParams::of("flash", at.query.text("flash")),
     };
     html! {
         form.sign method="post" action="/sign" {
@@ -63,7 +63,7 @@ pub(crate) fn form(at: &RequestContext, action: Option<&Action>, beside: Markup,
                 }
             }
             label { span { "Passphrase of " (text(&signer.operator_id)) "'s key" } input type="password" name="passphrase" required autocomplete="off"; }
-            (beside)
+            (extra)
             button.primary { (button) }
         }
     }
@@ -91,7 +91,7 @@ pub(crate) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
 }
 
 async fn signed(at: &RequestContext) -> Result<CommandFile> {
-    if at.query.get("slip").is_some() {
+    if at.query.get("flash").is_some() {
         let mut command = CommandFile::parse(at.flash.file.as_ref().context("the console no longer has the file: open it again")?)?;
         command.check_ledger(&at.connection().profile.origin)?;
         if !command.is_signed_by_enough() {

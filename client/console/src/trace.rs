@@ -131,8 +131,8 @@ impl LineageTrace {
     pub(crate) fn none<'a>(&self, proven: &'a str) -> &'a str {
         match self.proof {
             ProofStatus::Complete(_) => proven,
-            ProofStatus::Unfinished => "Asking…",
-            ProofStatus::Incomplete(..) | ProofStatus::Failed(..) => "Not known.",
+            ProofStatus::Unfinished => "Loading…",
+            ProofStatus::Incomplete(..) | ProofStatus::Failed(..) => "Unknown.",
         }
     }
 
@@ -151,7 +151,7 @@ impl LineageTrace {
     }
 
     /// Renders the reason why the result is incomplete.
-    pub(crate) fn trouble(&self) -> Markup {
+    pub(crate) fn problems(&self) -> Markup {
         html! {
             @match &self.proof {
                 ProofStatus::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),

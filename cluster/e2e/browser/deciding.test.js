@@ -61,7 +61,7 @@ test("a token in a file of mode 600 opens one session, and only the console's ow
   assert.match(spawnSync("bash", ["-c", script], { uid: 65534, cwd: "/", encoding: "utf8" }).stdout, /403.*another account/s);
   await assert.rejects(world.sh(`proofline console --port ${rita.url.port}`), /a console with the profile .*rita.toml runs/);
   await page.show("/incident?ledger=other.example/log&entry=1");
-  await shows(page, "This console is of another ledger");
+  await shows(page, "This console shows another ledger");
   await inspect(page, "other-ledger");
 });
 
@@ -94,10 +94,10 @@ test("the night drill takes at most eight clicks from the alert to the evidence"
   await loaded(night);
   await inspect(night, "drill-alert");
 
-  await night.getByRole("link", { name: "Contain the session and all below" }).click();
-  await shows(night, "The identity provider will end all sessions of Dana. It is not told of a release");
-  await shows(panel(night, "What is hit now"), "night-pay");
-  await shows(night, "What begins below it later is hit too");
+  await night.getByRole("link", { name: "Contain session and sub-agents" }).click();
+  await shows(night, "The identity provider will end all sessions of Dana. It is not notified of a release");
+  await shows(panel(night, "Affected sessions"), "night-pay");
+  await shows(night, "This includes future sub-agent sessions");
   for (const [label, typed] of [["Reason", "refunds at night"], ["Passphrase", PASSPHRASE]]) {
     await night.getByLabel(label).click();
     await night.keyboard.type(typed);
@@ -108,9 +108,9 @@ test("the night drill takes at most eight clicks from the alert to the evidence"
   await night.getByRole("row", { name: /idp acknowledged HTTP 202/ }).waitFor();
   await night.getByRole("row", { name: /gateway failing: disabled HTTP 410/ }).waitFor();
   await world.append([below.does("cancel_booking")]);
-  await shows(night, "1 denied action carried out");
+  await shows(night, "1 denied action ran anyway");
 
-  const file = await download(night, () => night.getByRole("button", { name: "Export the evidence" }).click());
+  const file = await download(night, () => night.getByRole("button", { name: "Export evidence" }).click());
   assert.ok(clicks >= 6 && clicks <= 8, `${clicks} clicks`);
   assert.doesNotMatch(readFileSync(file, "latin1"), /\.html/);
   await night.goto(`file://${process.env.PROOFLINE_PROGRAMS}/proofline-verify.html`);
@@ -138,7 +138,7 @@ test("a preview lists the sessions that the ledger then denies, and no others", 
   await world.append([spawns("spawned", "support"), spawns("misnamed", "another"), top.event({ credential_used: { credential: { credential_id: "borrowed" } } })]);
   for (const deed of ["credential&id=borrowed", "revoke&id=top"]) {
     await page.show(`/decide?do=${deed}`);
-    assert.deepEqual(await panel(page, "What is hit now").locator("td:first-child a").allInnerTexts(), ["top", "spawned"]);
+    assert.deepEqual(await panel(page, "Affected sessions").locator("td:first-child a").allInnerTexts(), ["top", "spawned"]);
   }
   await sign(page, "a test");
   await shows(page, /Not contained with it: .*credential borrowed/);
@@ -150,7 +150,7 @@ test("a release is a file that a second person reads, signs and submits", async 
   await page.show("/incident?containment=1");
   await page.getByRole("link", { name: "Release containment 1" }).click();
   await sign(page, "false alarm");
-  const file = await download(page, () => page.getByRole("link", { name: "Download the file" }).click());
+  const file = await download(page, () => page.getByRole("link", { name: "Download file" }).click());
   assert.deepEqual((await world.json(`command show ${file}`)).signed_by, ["rita"]);
   assert.ok((await contained()).includes("night"));
 
@@ -162,10 +162,10 @@ test("a release is a file that a second person reads, signs and submits", async 
   ]) {
     await sam.show("/command");
     await sam.getByLabel("Command file").setInputFiles({ name: "release.command", mimeType: "text/plain", buffer: Buffer.from(content) });
-    await sam.getByRole("button", { name: "Read the file" }).click();
+    await sam.getByRole("button", { name: "Review file" }).click();
     await shows(sam, says);
   }
-  await shows(sam, "The identity provider is not told of a release");
+  await shows(sam, "The identity provider is not notified of a release");
   await loaded(sam);
   await inspect(sam, "second-signature");
   await sign(sam);
@@ -234,15 +234,15 @@ test("without JavaScript one can open a session, search, contain, seal and expor
   await plain.goto(`file://${await rita.menu()}`);
   await press("button", "Open the Proofline console");
   await plain.getByRole("searchbox").fill("pay-2");
-  await press("button", "Look up");
+  await press("button", "Search");
   for (const name of ["pay-2", "Seal"]) await press("link", name);
   await signs("Sign and seal");
   await shows(plain, "Sealed. Rejected since");
-  for (const name of ["How far it got", "Contain the credential"]) await press("link", name);
+  for (const name of ["Blast radius", "Contain credential"]) await press("link", name);
   await shows(plain, "will revoke the credential tok-pay-2");
   await signs("Sign and contain");
   await shows(plain.locator(".note.proven"), "Stopped.");
-  const file = await download(plain, () => plain.getByRole("button", { name: "Export the evidence" }).press("Enter"));
+  const file = await download(plain, () => plain.getByRole("button", { name: "Export evidence" }).press("Enter"));
   assert.match(await world.sh(`proofline-verify ${file} --policy policy.txt`), /tok-pay-2/);
 });
 
@@ -250,7 +250,7 @@ test("under a policy that does not trust the nodes, nothing is green", async () 
   await world.sh(`sed 's|../policy.txt|${process.env.PROOFLINE_SOURCES}/verifier/vectors/two-of-three.policy|' clients/rita.toml > clients/doubter.toml`);
   const doubter = await (await world.console("doubter")).open();
   await doubter.show("/incident?containment=2");
-  await shows(doubter, "Stopped, but not proven");
+  await shows(doubter, "Stopped (unverified)");
   assert.equal(await doubter.locator(".proven").count(), 0);
   await inspect(doubter, "untrusted");
   await doubter.close();
@@ -271,7 +271,7 @@ test("a page stays live through a change of logs and the loss of its node, and s
   const hurried = await (await world.console("rita", "--timeout", "3")).open();
   process.kill(processes[(asked + 1) % 3], "SIGKILL");
   await hurried.show("/session?id=morning");
-  await hurried.getByRole("row", { name: /unproven.*cancel_booking/ }).waitFor();
+  await hurried.getByRole("row", { name: /unverified.*cancel_booking/ }).waitFor();
   assert.equal(await hurried.locator("main .proven").count(), 0);
   await inspect(hurried, "no-majority");
 });

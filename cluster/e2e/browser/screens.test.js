@@ -25,9 +25,9 @@ async function walk(parent, kind, screens, on = page) {
       await inspect(on, `${kind}-${name}`);
       const shown = await on.locator("main").innerText();
       texts.forEach((text) => assert.match(shown, text));
-      assert.doesNotMatch(shown, /No answer\.|nothing found/i);
+      assert.doesNotMatch(shown, /Could not load\.|nothing found/i);
       for (const heading of await on.locator(".panel > header").allInnerTexts()) {
-        assert.match(heading, /(Word of 127.*|Proven.*) until entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|What it does)$/);
+        assert.match(heading, /Unverified \(127.*, entry \d+\)|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect)$/);
       }
       assert.match(await on.locator(".command").first().innerText(), /^proofline /);
     });
@@ -41,18 +41,18 @@ const listed = async (filter) => {
 
 test("an empty ledger", async (parent) => {
   await walk(parent, "empty", [
-    ["now", "/", /The node lists no open incident/],
+    ["now", "/", /No open incidents/],
     ["incident", "/incident?session=none", /Not stopped/],
-    ["sessions", "/sessions", /That is no proof/],
-    ["session", "/session?id=none", /No entry of the log belongs to this session/],
+    ["sessions", "/sessions", /This list is unverified/],
+    ["session", "/session?id=none", /No entries in this session/],
     ["entry", "/entry?index=0", /genesis/],
     ["lineage", "/lineage", /Choose where to start/],
-    ["agent", "/agent?id=none", /no such agent/],
-    ["approvals", "/approvals", /no call that waits/],
-    ["rules", "/rules", /no rules in force/],
-    ["cluster", "/cluster", /Your role does not show this/, /cosigned it/],
-    ["search", "/search?q=dana@acme.example", /cannot look that up/],
-    ["command", "/command", /Read the file/],
+    ["agent", "/agent?id=none", /Agent not found/],
+    ["approvals", "/approvals", /No pending approvals/],
+    ["rules", "/rules", /No active rules/],
+    ["cluster", "/cluster", /Access denied/, /cosigned \d+ s ago/],
+    ["search", "/search?q=dana@acme.example", /No exact match/],
+    ["command", "/command", /Review file/],
   ]);
   for (const address of ["/", "/sessions", "/approvals", "/search?q=x"]) {
     await page.show(address);
@@ -75,12 +75,12 @@ test("a ledger with an incident", async (parent) => {
     proofline session seal booking-903 --reason done ${RITA}`);
   await walk(parent, "full", [
     ["now", "/", /Booking of another customer/, /transfer of airline/, /critical foreign-read\s+1\s/],
-    ["incident", "/incident?id=inc-7", /support, acting for Dana, matched the rule foreign-read/, /Stopped\. /, /1 denied action carried out/, /1 restricted/, /23 h \d+ min left/],
-    ["sessions", "/sessions", /booking-903.*support for Omar\s+bookings\s+succeeded\s+4 entries, sealed\s+no outcome missing\s+gateway/s, /1 outcome missing/],
-    ["session", "/session?id=booking-905", /Gap\. Nobody watched/, /refund crm:\/\/bookings\/7\s+allowed refunds\s+succeeded/, /↳.booking-905-pay/],
-    ["below", "/session?id=booking-905-pay", /Stopped, but not proven/, /carried out all the same/],
+    ["incident", "/incident?id=inc-7", /support, acting for Dana, matched the rule foreign-read/, /Stopped\. /, /1 denied action ran anyway/, /1 restricted/, /23 h \d+ min left/],
+    ["sessions", "/sessions", /booking-903.*support for Omar\s+bookings\s+succeeded\s+4 entries, sealed\s+All outcomes recorded\s+gateway/s, /1 outcome missing/],
+    ["session", "/session?id=booking-905", /Gap\. Not monitored/, /refund crm:\/\/bookings\/7\s+allowed refunds\s+succeeded/, /↳.booking-905-pay/],
+    ["below", "/session?id=booking-905-pay", /Stopped \(unverified\)/, /ran despite the block/],
     ["entry", `/entry?index=${refund}`, /purpose\s+\d+\s+change a flight/, /Leaf hash/],
-    ["lineage", "/lineage?resource=crm://bookings/88", /booking-905-pay/, /The same as a table/],
+    ["lineage", "/lineage?resource=crm://bookings/88", /booking-905-pay/, /As a table/],
     ["agents", "/agent", /payments\s+unregistered/],
     ["agent", "/agent?id=support", /Customer care/, /refund\s+used, not granted/, /cancel_booking\s+granted, not used/],
     ["approvals", "/approvals", /transfer of airline/],
@@ -88,15 +88,15 @@ test("a ledger with an incident", async (parent) => {
     ["rules", "/rules", /alice and bob/, /high\s+alert\s+2\s/],
     ["search", "/search?q=Dana", /person\s+https:\/\/idp.acme.example Dana/],
     ["decide", "/decide?do=revoke&id=booking-911", /end all sessions of Dana/],
-    ["decide-agent", "/decide?do=agent&id=support", /4 sessions/, /gets no message about support/],
+    ["decide-agent", "/decide?do=agent&id=support", /4 sessions/, /not notified about support/],
   ]);
   const admin = await (await world.console("admin")).open();
-  await walk(parent, "full", [["cluster", "/cluster", /node-1\s+leader/, /disabled: messages wait/, /3,600,000/]], admin);
+  await walk(parent, "full", [["cluster", "/cluster", /node-1\s+leader/, /disabled: messages queued/, /3,600,000/]], admin);
   for (const [on, file, says] of [[page, "simulation.json", "names this report"], [admin, "rules.cedar", "foreign-read"]]) {
     await on.show("/rules");
     await on.locator("[type=file]").setInputFiles(`${world.root}/${file}`);
-    await on.getByRole("button", { name: "Show the result" }).click();
-    await shows(panel(on, "Result of the simulation"), says);
+    await on.getByRole("button", { name: "Show result" }).click();
+    await shows(panel(on, "Simulation result"), says);
   }
   await admin.close();
 });
@@ -135,7 +135,7 @@ test("the search takes every kind of id, and a person by the id behind a pseudon
   ]) {
     await page.show(`/search?q=${encodeURIComponent(typed)}`);
     assert.equal(String(await page.locator("tbody td:first-child").allInnerTexts()), kind, typed);
-    if (!kind) await shows(page, "cannot look that up");
+    if (!kind) await shows(page, "No exact match");
   }
   assert.deepEqual(await listed({ person: "mia_li_3668" }), ["imported"]);
 });
@@ -160,7 +160,7 @@ test("new events appear, the row under the pointer stays, and the page has asked
   const questions = async () => (await world.entries()).filter((it) => it.access_recorded?.kind === "lineage" && it.access_recorded.reader.endsWith("/rita")).length;
   const asked = await questions();
   await page.show("/incident?session=live");
-  const actions = panel(page, "The last 20 actions");
+  const actions = panel(page, "Last 20 actions");
   const read = actions.getByText("crm://live/2");
   await read.hover();
   const place = await read.boundingBox();
@@ -168,15 +168,15 @@ test("new events appear, the row under the pointer stays, and the page has asked
   await world.append([agent("live").asks("of-another-tenant")], "globex");
   const below = agent("a-long-name-for-a-session-below", { parent: "live" });
   await world.append([Array.from({ length: 25 }, () => below.asks("get_booking")), live.asks("read_other_booking")]);
-  await shows(actions.getByRole("row", { name: /unproven.*read_other_booking/ }), "denied");
-  await shows(page, "Stopped, but not proven");
+  await shows(actions.getByRole("row", { name: /unverified.*read_other_booking/ }), "denied");
+  await shows(page, "Stopped (unverified)");
   await shows(page, "acknowledged");
   const now = await read.boundingBox();
   assert.ok(Math.abs(now.y - place.y) <= 2 && Math.abs(now.x - place.x) <= 2, `moved from ${JSON.stringify(place)} to ${JSON.stringify(now)}`);
   assert.doesNotMatch(await page.content(), /of-another-tenant/);
   assert.equal(await questions(), asked + 1);
 
-  await page.getByRole("link", { name: "Ask again" }).click();
+  await page.getByRole("link", { name: "Refresh and verify" }).click();
   await shows(page.locator(".note.proven"), "Stopped.");
   await world.sh(`proofline contain release 2 --reason harmless ${RITA} --signer sam=keys/sam.key.pem`);
   await shows(page, "Not stopped.");
@@ -188,12 +188,12 @@ test("an approval appears by itself and moves nothing else, as does the finding 
   const before = await places();
   await page.getByRole("searchbox").fill("half a word");
   const index = await world.transfer("booking-912", { isKept: false });
-  const row = panel(page, "Approvals waiting").locator(`[data-key="${index}"]`);
+  const row = panel(page, "Pending approvals").locator(`[data-key="${index}"]`);
   await row.waitFor();
   assert.deepEqual(await places(), before);
   assert.equal(await page.getByRole("searchbox").inputValue(), "half a word");
   await world.sh(`proofline approval deny ${index} --reason no ${RITA}`);
-  await shows(row, "no longer waits");
+  await shows(row, "no longer pending");
   await world.sh(`sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --reason renamed ${REGISTRARS}`);
   await world.append([agent("booking-912").does("refund")]);
   await shows(panel(page, "Recent findings"), "newer-rule");
@@ -220,8 +220,8 @@ test("the first page counts accesses that nobody asked for", async (parent) => {
     proofline access collector register crm --key crm.key.pem --spiffe-id spiffe://proofline.local/admin --tenant acme --vantage target-observed ${REGISTRARS}`);
   await world.append([agent("seen").asks("get_booking")]);
   await report(access("support", "crm://bookings/7"), access("support", "crm://bookings/8"), access("shadow", HOSTILE));
-  await walk(parent, "full", [["unasked", "/", /2 unasked of 3 .* 1 by unregistered agents/]]);
+  await walk(parent, "full", [["unasked", "/", /2 without authorization of 3 .* 1 by unregistered agents/]]);
   await report(access("shadow", "crm://bookings/9"));
-  await page.getByRole("link", { name: "Count again" }).click();
-  await shows(panel(page, "Accesses that nobody asked for"), "3 unasked");
+  await page.getByRole("link", { name: "Recount" }).click();
+  await shows(panel(page, "Accesses without authorization"), "3 without authorization");
 });

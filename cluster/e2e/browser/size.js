@@ -46,7 +46,7 @@ try {
     const runs = [];
     for (let run = 0; run < RUNS; run++) runs.push(await time(page, address, first));
     await loaded(page);
-    if (await page.getByText(/No answer\.|Not proven/).count()) throw new Error(await page.locator("main").innerText());
+    if (await page.getByText(/Could not load\.|Not verified/).count()) throw new Error(await page.locator("main").innerText());
     const firsts = runs.map(([it]) => it);
     console.log(`${name.padEnd(47)}${median(firsts)}         ${median([Math.max(...firsts)])}  ${median(runs.map(([, it]) => it))}`);
   }

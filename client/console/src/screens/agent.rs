@@ -56,7 +56,7 @@ impl Screen for AgentScreen {
         let Some(id) = at.query.get("id") else {
             return PageContent {
                 title: "Agents".to_owned(),
-                body: self.agents.panel("Registered or seen", |all| list(at, &all.agents)),
+                body: self.agents.panel("Registered and observed agents", |all| list(at, &all.agents)),
                 lines: vec![at.line("agent list")],
             };
         };
@@ -64,18 +64,18 @@ impl Screen for AgentScreen {
             form.fields action="/agent" {
                 (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant))) (at.field("Recorded from (UTC)", "from", "datetime-local", "")) button { "Review" }
             }
-            (self.lineage.trouble())
+            (self.lineage.problems())
             (self.purposes.show(|declared| self.review(at, &review_access(self.lineage.entries.values(), &declared.declarations()))))
         };
         let body = html! {
             div data-key="state" { (self.containment.state(at, &at.target(TargetKind::Agent, id), &self.lineage, Tone::Plain)) }
             div.actions {
-                a.button href=(at.link("/sessions", "agent", id)) { "Its sessions" }
+                a.button href=(at.link("/sessions", "agent", id)) { "View sessions" }
                 a.button href=(at.link("/lineage", "agent", id)) { "Lineage" }
                 (decide(at, "agent", id, "Contain"))
             }
             (self.agents.panel("Registration", |all| registration(at, all.get(id))))
-            (panel("Review: used against granted", self.lineage.basis(), review))
+            (panel("Access review", self.lineage.basis(), review))
         };
         let lines = vec![at.line("agent list"), at.line("review access").operand(id).option("from", trace::time_option(&at.query, "from"))];
         PageContent { title: format!("Agent {id}"), body, lines }
@@ -99,21 +99,21 @@ fn list(at: &RequestContext, agents: &[Agent]) -> Markup {
         @for it in agents.get(shown).unwrap_or_default() {
             tr {
                 td { (at.name(Dimension::Agent, &it.agent_id)) } td { (stage(it)) }
-                td { (text_or(&it.business_owner, "nobody")) } td { (text_or(&it.technical_owner, "nobody")) } td { (first_seen(at, it)) }
+                td { (text_or(&it.business_owner, "none")) } td { (text_or(&it.technical_owner, "none")) } td { (first_seen(at, it)) }
             }
         }
     };
-    html! { (links) (table(&["Agent", "Stage", "Business owner", "Technical owner", "First seen"], "The node lists no agent for this tenant.", rows)) }
+    html! { (links) (table(&["Agent", "Stage", "Business owner", "Technical owner", "First seen"], "No agents.", rows)) }
 }
 
 fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
-    let Some(it) = agent else { return html::empty("The node lists no such agent. Check the spelling and the tenant.") };
+    let Some(it) = agent else { return html::empty("Agent not found. Check the spelling and the tenant.") };
     html! {
         dl {
             dt { "Stage" } dd { (stage(it)) }
-            dt { "Business owner" } dd { (text_or(&it.business_owner, "nobody")) }
-            dt { "Technical owner" } dd { (text_or(&it.technical_owner, "nobody")) }
-            dt { "Where to stop it" } dd { (text_or(&it.revocation_paths.join(" "), "not registered")) }
+            dt { "Business owner" } dd { (text_or(&it.business_owner, "none")) }
+            dt { "Technical owner" } dd { (text_or(&it.technical_owner, "none")) }
+            dt { "Revocation path" } dd { (text_or(&it.revocation_paths.join(" "), "not registered")) }
             @if let Some(built) = &it.deployment { dt { "Deployment" } dd { (text(&built.repository)) " " (text(&built.revision)) } }
             dt { "First seen" } dd { (first_seen(at, it)) }
         }
@@ -150,15 +150,15 @@ impl AgentScreen {
             }
         };
         let purpose = |(id, it): (&String, &proofline_client::PurposeDeclared)| {
-            format!("{id}{}", if *it == proofline_client::PurposeDeclared::No { " (declared by nobody)" } else { "" })
+            format!("{id}{}", if *it == proofline_client::PurposeDeclared::No { " (undeclared)" } else { "" })
         };
         html! {
             p {
-                @match at.query.time("from") { Ok(Some(from)) => { "Since " (time(from)) ". " } _ => "Since the ledger began. " }
-                "Purposes in that time: " (text_or(&review.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
+                @match at.query.time("from") { Ok(Some(from)) => { "Since " (time(from)) ". " } _ => "All time. " }
+                "Purposes in this period: " (text_or(&review.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
                 @if review.any_tool { "They grant any tool. " } @if review.any_resource { "They grant any resource. " } (self.purposes.basis())
             }
-            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.lineage.none("No allowed call of this agent is in that time."), rows))
+            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.lineage.none("No allowed calls in this period."), rows))
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
 
 #[derive(Default)]
 pub(super) struct ApprovalsScreen {
-    waiting: Loadable<PendingApprovals>,
+    pending: Loadable<PendingApprovals>,
     /// The request as it was when its call was checked against its digest. This is what the form signs.
     chosen: Option<Approval>,
     words: RuleDescriptions,
@@ -70,7 +70,7 @@ pub(super) struct ApprovalsScreen {
 impl Screen for ApprovalsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let Some(intent) = view.query.number("entry")? else {
-            view.fill(|it| &mut it.waiting, view.fetch(PendingApprovals::load(&view.tenant, view.connection()))).await;
+            view.fill(|it| &mut it.pending, view.fetch(PendingApprovals::load(&view.tenant, view.connection()))).await;
             return Ok(());
         };
         let one = async {
@@ -78,8 +78,8 @@ impl Screen for ApprovalsScreen {
             let request = value.with_context(|| format!("entry {intent} of this tenant has no approval request"))?;
             Ok(WithBasis { value: PendingApprovals([(intent, request)].into()), basis })
         };
-        view.fill(|it| &mut it.waiting, view.fetch(one)).await;
-        let Some(mut request) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
+        view.fill(|it| &mut it.pending, view.fetch(one)).await;
+        let Some(mut request) = view.read(|it| it.pending.get()?.0.get(&intent).cloned()) else { return Ok(()) };
         request.read_arguments(view.connection()).await?;
         let words = RuleDescriptions::in_force(view.connection()).await;
         let session = request.session_id.clone();
@@ -94,24 +94,24 @@ impl Screen for ApprovalsScreen {
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.lineage.add(view, entries));
         view.update_containment(|it| (&mut it.containment, None), entries).await;
-        follow(view, |it| &mut it.waiting, entries).await
+        follow(view, |it| &mut it.pending, entries).await
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(request) = &self.chosen else {
-            let body = self.waiting.panel("Calls that wait", |it| list(at, it));
+            let body = self.pending.panel("Pending approvals", |it| list(at, it));
             return PageContent { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
         };
         let call = &request.call;
-        let now = self.waiting.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
+        let now = self.pending.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
         let answer = if now.is_pending() {
             form(at, request, call)
         } else {
-            note(Tone::Plain, format!("This call no longer waits: {}.", now.state()))
+            note(Tone::Plain, format!("This request is no longer pending: {}.", now.state()))
         };
         let body = html! {
-            p.lead { (at.name(Dimension::Agent, &request.agent_id)) " asks to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
-            div.columns { (self.waiting.panel("The exact call", |_| self.call(at, request, call))) (panel("Your answer", html! {}, answer)) }
+            p.lead { (at.name(Dimension::Agent, &request.agent_id)) " requests approval to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
+            div.columns { (self.pending.panel("Call details", |_| self.call(at, request, call))) (panel("Your decision", html! {}, answer)) }
             @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
         };
         let line = |command| at.line(command).operand(request.intent_index);
@@ -139,17 +139,17 @@ impl ApprovalsScreen {
                 @if intent.requested_records > 0 { dt { "Records" } dd { (html::number(intent.requested_records)) } }
                 @if intent.egress != 0 { dt { "Egress" } dd { (html::words(intent.egress())) } }
                 @if !intent.declared_purpose.is_empty() { dt { "Purpose" } dd { (text(&intent.declared_purpose)) } }
-                @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) } }
+                @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) " (currency not recorded)" } }
                 @for rule in &request.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
-                dt { "Asked" } dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
+                dt { "Requested" } dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
                 dt { "Digest" }
                 dd {
                     code { (hex::encode(&request.action_digest)) }
-                    @if request.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call." } }
+                    @if request.intent.is_some() { div.muted { "You sign this digest. The console recomputed it from the call." } }
                 }
             }
             details {
-                summary { "Every field of the call" }
+                summary { "All fields" }
                 pre { (escape_json(&format!("{:#}", proofline_forms::to_json("ActionIntent", &intent).unwrap_or_default()))) }
             }
         }
@@ -160,11 +160,11 @@ impl ApprovalsScreen {
         let rows = html! { @for action in actions().take(EARLIER_SHOWN) { (self.lineage.row(at, &action, false)) } };
         let known = html! {
             (self.containment.state(at, &at.target(TargetKind::Session, id), &self.lineage, Tone::Plain))
-            (self.lineage.trouble())
-            p { (self.lineage.total(actions().count(), "action")) ", of which the ledger did not allow " (actions().filter(|it| is_blocked(it.entry)).count()) ". The newest:" }
-            (table(&["Entry", "Time", "Action", "Verdict", "Outcome"], self.lineage.none("The session has no action."), rows))
+            (self.lineage.problems())
+            p { (self.lineage.total(actions().count(), "action")) ", " (actions().filter(|it| is_blocked(it.entry)).count()) " not allowed. Most recent:" }
+            (table(&["Entry", "Time", "Action", "Verdict", "Outcome"], self.lineage.none("No actions."), rows))
         };
-        panel("What is known about the session", self.lineage.basis(), known)
+        panel("Session activity", self.lineage.basis(), known)
     }
 }
 
@@ -177,14 +177,14 @@ fn laid_out(exact: &str) -> String {
 fn form(at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
     let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = request.clone();
     let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
-    let beside = html! {
+    let extra = html! {
         fieldset {
-            legend { "The answer holds for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet gets a message." }
+            legend { "The decision is valid for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet is notified." }
             @for (value, label) in [("approve", "Approve this call, once"), ("deny", "Deny this call")] {
                 label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
             }
         }
         @if let CallArguments::Unavailable(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
     };
-    sign::form(at, Some(&action), beside, "Sign the answer")
+    sign::form(at, Some(&action), extra, "Sign decision")
 }

@@ -64,9 +64,9 @@ impl Screen for ClusterScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let verified = html! { span.basis { "Verified against your policy at " (time(self.loaded_unix_s * SECOND_NS)) } };
+        let verified = html! { span.basis { "Verified against your trust policy at " (time(self.loaded_unix_s * SECOND_NS)) } };
         let body = html! {
-            div.columns { (panel("Checkpoint at each node", verified.clone(), self.checkpoints())) (panel("Cosigners and witnesses", verified, self.witnesses())) }
+            div.columns { (panel("Checkpoints by node", verified.clone(), self.checkpoints())) (panel("Cosigners and witnesses", verified, self.witnesses())) }
             (self.status.panel("Nodes", nodes))
             (self.outlets.panel("Outlets", outlets))
             (self.collectors.panel("Collectors and quotas", |it| quotas(at, it)))
@@ -101,7 +101,7 @@ impl ClusterScreen {
                 }
             }
         };
-        table(&["Node", "Checkpoint", "Age"], "Asking…", rows)
+        table(&["Node", "Checkpoint", "Age"], "Loading…", rows)
     }
 
     fn witnesses(&self) -> Markup {
@@ -112,15 +112,15 @@ impl ClusterScreen {
                     td { (text(name)) }
                     td {
                         @match newest.map(|it| it.cosigners.iter().find(|by| by.name == *name)) {
-                            Some(Some(by)) => { "cosigned it " (self.age(by.unix_s)) " ago" }
-                            Some(None) => (badge(Tone::Open, "has not cosigned it")),
-                            None => span.muted { "not known" },
+                            Some(Some(by)) => { "cosigned " (self.age(by.unix_s)) " ago" }
+                            Some(None) => (badge(Tone::Open, "not cosigned")),
+                            None => span.muted { "unknown" },
                         }
                     }
                 }
             }
         };
-        table(&["Named in your policy", "The newest checkpoint"], "Your policy names no cosigner.", rows)
+        table(&["Cosigner", "Newest checkpoint"], "Your trust policy names no cosigners.", rows)
     }
 }
 
@@ -128,7 +128,7 @@ fn nodes(report: &ClusterStatus) -> Markup {
     let cluster = &report.status;
     let rows = html! { @for node in &cluster.nodes { tr { @for cell in views::cluster::row(node) { td { (text(&cell)) } } } } };
     html! {
-        @for trouble in report.problems() { (note(Tone::Bad, text(&trouble))) }
+        @for problem in report.problems() { (note(Tone::Bad, text(&problem))) }
         p { (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node")) " may still fail. Term " (cluster.term) ", apply version " (text(&views::cluster::version(cluster))) "." }
         (table(&["Node", "Role", "Address", "Entries", "Checkpoint", "Raft log", "Clock", "Version", "Error"], "", rows))
     }
@@ -137,17 +137,17 @@ fn nodes(report: &ClusterStatus) -> Markup {
 fn outlets(all: &OutletList) -> Markup {
     let rows = html! {
         @for it in &all.outlets {
-            @let [id, _, kind, endpoint, _, waiting, last] = views::outlet::row(it);
+            @let [id, _, kind, endpoint, _, pending, last] = views::outlet::row(it);
             tr {
-                @for cell in [id, kind, endpoint, waiting, last.to_lowercase()] { td { (text(&cell)) } }
+                @for cell in [id, kind, endpoint, pending, last.to_lowercase()] { td { (text(&cell)) } }
                 td {
-                    @if it.state() == v1::OutletState::Active { "active " } (forecast::trouble(it))
+                    @if it.state() == v1::OutletState::Active { "active " } (forecast::problems(it))
                     @if it.dropped > 0 { (badge(Tone::Bad, format!("{} dropped", it.dropped))) }
                 }
             }
         }
     };
-    table(&["Outlet", "Kind", "Endpoint", "Waiting", "Last delivery", "State"], "The node lists no outlet for this tenant.", rows)
+    table(&["Outlet", "Kind", "Endpoint", "Queued", "Last delivery", "State"], "No outlets.", rows)
 }
 
 fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
@@ -156,16 +156,12 @@ fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
             @let quota = Some(it.registration.events_per_hour).filter(|own| *own > 0).unwrap_or(EVENTS_PER_HOUR_DEFAULT);
             tr {
                 td { (at.name(Dimension::Collector, &it.registration.collector_id)) } td { (last_entry(it)) }
-                td { (html::number(it.count.recent)) @if it.count.recent >= quota - quota / 5 { " " (badge(Tone::Open, "near its quota")) } }
+                td { (html::number(it.count.recent)) @if it.count.recent >= quota - quota / 5 { " " (badge(Tone::Open, "near quota")) } }
                 td { (html::number(quota)) }
             }
         }
     };
-    table(
-        &["Collector", "Last entry", "Entries in this hour", "Events allowed per hour"],
-        "The node lists no collector for this tenant.",
-        rows,
-    )
+    table(&["Collector", "Last entry", "Entries this hour", "Quota (events per hour)"], "No collectors.", rows)
 }
 
 pub(super) fn last_entry(collector: &CollectorActivity) -> Markup {

@@ -94,9 +94,9 @@ impl Screen for DecideScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(action) = &self.action else { return PageContent { title: "Sign a command".to_owned(), ..PageContent::default() } };
-        let (deed, id) = (at.query.text("do"), at.query.text("id"));
+        let (operation, id) = (at.query.text("do"), at.query.text("id"));
         let line = |command| at.line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
-        let (title, button, line) = match (deed, action) {
+        let (title, button, line) = match (operation, action) {
             (_, Action::OpenIncident(it)) => {
                 let line = at.line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
                 ("Open an incident for containment", "Sign and open", line)
@@ -106,20 +106,20 @@ impl Screen for DecideScreen {
             ("agent", _) => ("Contain agent", "Sign and contain", line("contain agent")),
             ("credential", _) => ("Contain credential", "Sign and contain", line("contain credential")),
             ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
-            _ => ("Release containment", "Sign, and make the file", line("contain release").option("sign-to", "release.command")),
+            _ => ("Release containment", "Sign and create file", line("contain release").option("sign-to", "release.command")),
         };
-        let instead = |deed, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "slip", "view"]).and("do", deed))) { (label) } };
-        let beside = html! {
+        let instead = |operation, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "flash", "view"]).and("do", operation))) { (label) } };
+        let extra = html! {
             p.muted {
                 @match action {
                     Action::Contain(_) => "It takes effect at once. A release takes two responders.",
                     Action::Release(_) => "A release takes two responders. You get a file for the second one.",
                     _ => "It takes effect at once.",
                 }
-                @if deed == "revoke" { (instead("suspend", "Suspend it instead")) } @else if deed == "suspend" { (instead("revoke", "Revoke it instead")) }
+                @if operation == "revoke" { (instead("suspend", "Suspend it instead")) } @else if operation == "suspend" { (instead("revoke", "Revoke it instead")) }
             }
         };
-        let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), beside, button));
+        let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), extra, button));
         let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
         PageContent { title: format!("{title} {id}"), body, lines: vec![line] }
     }
@@ -178,7 +178,7 @@ impl CommandPreview {
                 .containment
                 .get()?
                 .get(it.containment_id)
-                .map(|case| (v1::ContainmentChange::Released, case.action, case.targets.clone()))?,
+                .map(|containment| (v1::ContainmentChange::Released, containment.action, containment.targets.clone()))?,
             _ => return None,
         };
         Some(v1::Containment { change: change.into(), action, targets, ..Default::default() })
@@ -187,17 +187,13 @@ impl CommandPreview {
     /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of sessions never delays a containment.
     pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
         match action {
-            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Loadable::Loading) => {
-                Some(html::empty("Asking what this would do…"))
-            }
+            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Loadable::Loading) => Some(html::empty("Loading preview…")),
             Action::Release(it) => match self.containment.get().and_then(|known| known.get(it.containment_id)) {
-                Some(case) => (!case.is_in_force()).then(|| note(Tone::Open, "This containment is released already.")),
-                None => Some(self.containment.show(|_| {
-                    note(
-                        Tone::Open,
-                        "The node lists no such containment for this tenant, so the console cannot show what a release would do.",
-                    )
-                })),
+                Some(containment) => (!containment.is_in_force()).then(|| note(Tone::Open, "This containment is already released.")),
+                None => Some(
+                    self.containment
+                        .show(|_| note(Tone::Open, "Containment not found in this tenant, so its release cannot be previewed.")),
+                ),
             },
             _ => None,
         }
@@ -214,24 +210,24 @@ impl CommandPreview {
         let is_traced = traced_key(target).is_some();
         let hit = html! {
             @if let Action::Contain(it) = action { (self.containing(at, it, target)) } @else {
-                p { "The containment ends for " @for (place, it) in change.targets.iter().enumerate() { @if place > 0 { ", " } (at.named_target(it)) } ". "
-                    "Sessions below it may act again, also those that begin later. Other containments stay in force. " (self.containment.basis()) }
+                p { "The containment ends for " @for (position, it) in change.targets.iter().enumerate() { @if position > 0 { ", " } (at.named_target(it)) } ". "
+                    "Its sub-agent sessions may act again, including future ones. Other containments stay in force. " (self.containment.basis()) }
             }
             @if is_traced {
-                (self.lineage.trouble())
+                (self.lineage.problems())
                 h3 { (self.lineage.total(tree.len(), "session")) }
-                (self.containment.sessions(at, &self.lineage, &tree, "No session is in the log for it. Check the spelling."))
+                (self.containment.sessions(at, &self.lineage, &tree, "No sessions. Check the spelling."))
             }
         };
         html! {
-            (self.outlets.panel("What each outlet will be told", |all| self.containment.show(|known| forecast::forecast(all, &change, known.session(&target.id)))))
-            (panel("What is hit now", if is_traced { self.lineage.basis() } else { html! {} }, hit))
+            (self.outlets.panel("Notifications", |all| self.containment.show(|known| forecast::forecast(all, &change, known.session(&target.id)))))
+            (panel("Affected sessions", if is_traced { self.lineage.basis() } else { html! {} }, hit))
         }
     }
 
     fn containing(&self, at: &RequestContext, command: &v1::Contain, target: &v1::Target) -> Markup {
         html! {
-            p { "The ledger will deny every event of " (at.named_target(target)) ", and of every session below it. " strong { "What begins below it later is hit too." } }
+            p { "The ledger will deny every event of " (at.named_target(target)) ", and of all its sub-agent sessions. " strong { "This includes future sub-agent sessions." } }
             @if takes_identities(at, command) {
                 (note(Tone::Open, "Its credentials and agent instances are contained with it, in every other session too."))
             } @else if let Some(run) = self.lineage.sessions.get(&target.id).filter(|it| target.kind() == TargetKind::Session && !it.credentials.is_empty()) {
@@ -251,7 +247,7 @@ impl CommandPreview {
             _ => return html! {},
         };
         panel(
-            "What it does",
+            "Effect",
             html! {},
             html! { p { (does) } @if let Some(warning) = &self.warning { (note(Tone::Open, text(&html::sentence(warning)))) } },
         )

@@ -58,7 +58,7 @@ impl Screen for EntryScreen {
         let index = at.query.text("index");
         let (title, mut lines) = (format!("Entry {index}"), vec![CommandLine::new("log show").operand(index)]);
         lines.extend(self.is_action.then(|| CommandLine::new("review action").operand(index)));
-        let Some(proven) = &self.proven else { return PageContent { title, body: html::empty("Asking…"), lines } };
+        let Some(proven) = &self.proven else { return PageContent { title, body: html::empty("Loading…"), lines } };
         let entry = &proven.entry;
         let basis = html::basis(&proven.basis);
         let other = entry.event.as_ref().map(|it| &it.tenant_id).filter(|it| **it != at.tenant);
@@ -68,14 +68,14 @@ impl Screen for EntryScreen {
                 p { (html::severity(it.severity())) " " strong { (text(&it.rule_id)) } " " (text(self.words.of(&it.rule_id))) }
             }
             div.actions {
-                (export::button(at, &QueryParams::of("index", index), "Export the proof"))
-                @if let Some(tenant) = other { a.button href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) } { "Open in the tenant " (text(tenant)) } }
+                (export::button(at, &QueryParams::of("index", index), "Export proof"))
+                @if let Some(tenant) = other { a.button href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) } { "Open in tenant " (text(tenant)) } }
                 @else if entry.session.is_some() {
-                    a.button href=(at.link("/session", "id", session_of(entry))) { "Its session" }
+                    a.button href=(at.link("/session", "id", session_of(entry))) { "View session" }
                     @if entry.event.is_some() { a.button href=(at.link("/incident", "entry", index)) { "Respond" } }
                 }
             }
-            @if self.is_action { (panel("From the prompt to the outcome", self.lineage.basis(), self.links(at))) }
+            @if self.is_action { (panel("From prompt to outcome", self.lineage.basis(), self.links(at))) }
             div.columns {
                 (panel("Fields", basis.clone(), html! { dl.exact { @for (name, value) in &self.fields { dt { (name) } dd { (text(value)) } } } }))
                 (panel("Proof", basis, proof(proven)))
@@ -96,7 +96,7 @@ impl EntryScreen {
                 }
             }
         };
-        html! { (self.lineage.trouble()) (table(&["Link", "Entry", "What"], self.lineage.none("The entry records no action."), rows)) }
+        html! { (self.lineage.problems()) (table(&["Link", "Entry", "Detail"], self.lineage.none("The entry records no action."), rows)) }
     }
 }
 
@@ -106,10 +106,10 @@ fn proof(proven: &ProvenEntry) -> Markup {
             dt { "Leaf hash" } dd { code { (LogHash::leaf(&proven.exact)) } }
             dt { "Tree" } dd { (entries_in_words(proven.checkpoint.size)) }
             dt { "Root" } dd { code { (proven.checkpoint.root) } }
-            dt { "Cosigned by" } dd { (text_or(&cosigners(&proven.checkpoint), "nobody; your policy accepts that")) }
+            dt { "Cosigned by" } dd { (text_or(&cosigners(&proven.checkpoint), "none, which your trust policy accepts")) }
         }
-        details { summary { "The signed checkpoint" } pre { (escape_json(&String::from_utf8_lossy(&proven.note))) } }
-        details { summary { "The entry's " (html::count(proven.exact.len(), "byte")) } pre { (hex::encode(&proven.exact)) } }
+        details { summary { "Signed checkpoint" } pre { (escape_json(&String::from_utf8_lossy(&proven.note))) } }
+        details { summary { "Raw entry (" (html::count(proven.exact.len(), "byte")) ")" } pre { (hex::encode(&proven.exact)) } }
     }
 }
 
@@ -118,7 +118,7 @@ fn flatten(path: &str, json: &serde_json::Value, fields: &mut Vec<(String, Strin
     use serde_json::Value;
     match json {
         Value::Object(members) => members.iter().for_each(|(name, it)| flatten(&format!("{path}.{name}"), it, fields)),
-        Value::Array(items) => items.iter().enumerate().for_each(|(place, it)| flatten(&format!("{path}[{place}]"), it, fields)),
+        Value::Array(items) => items.iter().enumerate().for_each(|(position, it)| flatten(&format!("{path}[{position}]"), it, fields)),
         value => {
             let name = path.trim_start_matches(".core").trim_start_matches(".event.event").trim_start_matches('.');
             fields.push((name.to_owned(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)));

@@ -69,8 +69,8 @@ impl Screen for IncidentScreen {
         };
         view.fill(|it| &mut it.containment, view.fetch(found)).await;
         let traced = async {
-            let Some(question) = view.read(Self::question) else { return Ok(()) };
-            view.trace(|it| &mut it.lineage, &question).await
+            let Some(lineage_query) = view.read(Self::lineage_query) else { return Ok(()) };
+            view.trace(|it| &mut it.lineage, &lineage_query).await
         };
         tokio::join!(traced, effects(view), view.fill(|it| &mut it.outlets, view.fetch(views::outlet::list(&view.tenant, connection)))).0?;
         view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[]).await;
@@ -90,7 +90,7 @@ impl Screen for IncidentScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let (incident, question) = (self.incident(at), self.question());
+        let (incident, lineage_query) = (self.incident(at), self.lineage_query());
         let title = match (incident, self.subjects.first()) {
             (Some(it), _) => format!("Incident: {}", it.title),
             (None, Some(it)) => format!("Incident: {} {}", words(it.kind()), if it.id.is_empty() { &it.tenant_id } else { &it.id }),
@@ -108,27 +108,27 @@ impl Screen for IncidentScreen {
                 (self.left_out(at))
             }
                 div.actions data-key="actions" {
-                    @if let Some(question) = &question { (export::button(at, question, "Export the evidence")) }
+                    @if let Some(lineage_query) = &lineage_query { (export::button(at, lineage_query, "Export evidence")) }
                     (self.buttons(at))
                 }
-                @for (case, effect) in self.cases().into_iter().filter_map(|case| Some((case, self.effects.get(&case.containment_id)?))) {
-                    @let session = case.subject().and_then(|target| self.containment.get()?.session(&target.id));
-                    (effect.panel(&format!("Since containment {}", case.containment_id), |it| effect::show(at, it, case, session, &self.outlets)))
+                @for (containment, effect) in self.containments().into_iter().filter_map(|containment| Some((containment, self.effects.get(&containment.containment_id)?))) {
+                    @let session = containment.subject().and_then(|target| self.containment.get()?.session(&target.id));
+                    (effect.panel(&format!("Since containment {}", containment.containment_id), |it| effect::show(at, it, containment, session, &self.outlets)))
                 }
-                @if question.is_some() { (self.lineage.trouble()) (self.below(at)) }
+                @if lineage_query.is_some() { (self.lineage.problems()) (self.below(at)) }
             }
         });
         let mut lines = vec![at.line("contain list")];
         lines.extend(incident.map(|_| at.line("incident list --closed")));
         lines.extend(self.effects.keys().map(|id| at.line("contain effect").operand(id)));
-        lines.extend(question.iter().flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]));
+        lines.extend(lineage_query.iter().flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]));
         PageContent { title, body, lines }
     }
 }
 
 /// Resolves the page's URL to its subjects and causing entry.
 async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
-    let cases: Vec<&Containment> = if let Some(index) = view.query.number("entry")? {
+    let containments: Vec<&Containment> = if let Some(index) = view.query.number("entry")? {
         let entry = match views::entry::verified(index, view.connection()).await {
             Ok(proven) => proven.value.entry,
             // A role for one tenant cannot read the entry of a kill switch for all tenants. That entry directly follows its command.
@@ -142,13 +142,13 @@ async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Resu
         };
         match (&entry.body, command_of(&entry)) {
             (v1::entry_core::Body::Containment(change), _) => {
-                vec![known.get(change.containment_id).context("the node does not list this containment for this tenant")?]
+                vec![known.get(change.containment_id).context("this containment was not found in this tenant")?]
             }
             (_, Some(Action::Contain(it))) => return Ok((Vec::from_iter(it.target), Some(entry))),
             _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
         }
     } else if let Some(id) = view.query.number("containment")? {
-        vec![known.get(id).with_context(|| format!("the node lists no containment {id} for this tenant"))?]
+        vec![known.get(id).with_context(|| format!("containment {id} was not found in this tenant"))?]
     } else if let Some(session) = view.query.get("session") {
         return Ok((vec![view.target(TargetKind::Session, session)], None));
     } else {
@@ -157,13 +157,13 @@ async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Resu
         incidents.containments_of(id, &known.containments).collect()
     };
     let mut subjects = Vec::new();
-    for target in cases.iter().filter_map(|it| it.subject()) {
+    for target in containments.iter().filter_map(|it| it.subject()) {
         if !subjects.contains(target) {
             subjects.push(target.clone());
         }
     }
     // The cause is optional: it may be in a log that no node serves.
-    let cause = if let Some(first) = cases.first() {
+    let cause = if let Some(first) = containments.first() {
         views::entry::verified(first.cause_index, view.connection()).await.ok().map(|it| it.value.entry)
     } else {
         None
@@ -173,7 +173,7 @@ async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Resu
 
 fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
     let event =
-        entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is no event or containment of this tenant")?;
+        entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is not an event or a containment of this tenant")?;
     let agent = || Some(at.target(TargetKind::Agent, &event.attribution.as_ref()?.agent.as_ref()?.agent_id));
     entry
         .session
@@ -185,7 +185,8 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
 
 /// Fetches the new entries that followed each containment.
 async fn effects(view: &View<IncidentScreen>) {
-    let ids: Vec<u64> = view.read(|it| it.cases().iter().rev().take(EFFECTS_MAX).map(|case| case.containment_id).collect());
+    let ids: Vec<u64> =
+        view.read(|it| it.containments().iter().rev().take(EFFECTS_MAX).map(|containment| containment.containment_id).collect());
     for id in ids {
         let known = view.update(|it| it.effects.entry(id).or_default().get().cloned()).unwrap_or_default();
         let effect = view.fetch(known.update(id, &view.tenant, view.connection(), drop)).await;
@@ -194,22 +195,22 @@ async fn effects(view: &View<IncidentScreen>) {
 }
 
 impl IncidentScreen {
-    fn question(&self) -> Option<QueryParams> {
+    fn lineage_query(&self) -> Option<QueryParams> {
         let keys: BTreeSet<_> = self.subjects.iter().filter_map(target_key).collect();
-        let asked = keys.iter().fold(QueryParams::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
+        let params = keys.iter().fold(QueryParams::default(), |params, (dimension, value)| params.and(dimension_name(*dimension), value));
         // A server has no descendants: the sessions that used it are found upwards.
-        (!keys.is_empty()).then(|| if asked.get("server").is_some() { asked } else { trace::below(asked) })
+        (!keys.is_empty()).then(|| if params.get("server").is_some() { params } else { trace::below(params) })
     }
 
-    fn cases(&self) -> Vec<&Containment> {
+    fn containments(&self) -> Vec<&Containment> {
         self.containment.get().map_or_else(Vec::new, |known| known.concerning(&self.subjects))
     }
 
     fn incident(&self, at: &RequestContext) -> Option<&Incident> {
-        let cases = self.cases();
+        let containments = self.containments();
         self.incidents.get()?.opened().find(|it| match at.query.get("id") {
             Some(id) => it.incident_id == id,
-            None => cases.iter().any(|case| it.containments.contains(&case.containment_id)),
+            None => containments.iter().any(|containment| it.containments.contains(&containment.containment_id)),
         })
     }
 
@@ -220,17 +221,17 @@ impl IncidentScreen {
         let recent = proven.filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
         // Any event of a session identifies its actor. An agent or a credential serves many.
         let is_of_sessions = self.subjects.iter().all(|it| it.kind() == TargetKind::Session);
-        let telling = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
+        let relevant = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
         self.cause
             .as_ref()
             .filter(|it| it.event.is_some())
-            .or_else(|| telling.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
+            .or_else(|| relevant.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
     }
 
     fn sentence(&self, at: &RequestContext) -> Markup {
         let Some(alarm) = self.alarm() else {
             return match self.subjects.first() {
-                Some(subject) => html! { "This is about " (at.named_target(subject)) "." },
+                Some(subject) => html! { "Subject: " (at.named_target(subject)) "." },
                 None => html! { "No containment is linked to this incident yet." },
             };
         };
@@ -242,7 +243,7 @@ impl IncidentScreen {
                 ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at " (time(happened(alarm))) " with " (html::what(alarm)) ". "
                 strong { (text(self.words.of(&found.rule_id))) }
             } @else { ", acted at " (time(happened(alarm))) "." }
-            " " span.basis { "Proven: entry " (at.entry(alarm.index.0)) }
+            " " span.basis { "Verified: entry " (at.entry(alarm.index.0)) }
         }
     }
 
@@ -272,13 +273,13 @@ impl IncidentScreen {
     fn left_out(&self, at: &RequestContext) -> Markup {
         let is_free = |target: &v1::Target| self.containment.get().is_some_and(|known| known.state_of(target).is_contained() != Some(true));
         html! {
-            @for case in self.cases().into_iter().filter(|it| it.is_in_force()) {
-                @let free: Vec<_> = case.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions))).collect();
-                @if case.incomplete || !free.is_empty() {
+            @for containment in self.containments().into_iter().filter(|it| it.is_in_force()) {
+                @let free: Vec<_> = containment.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions))).collect();
+                @if containment.incomplete || !free.is_empty() {
                     (html::note(Tone::Open, html! {
                         strong { "Not contained with it: " }
                         @for (target, others) in free { (at.named_target(target)) ", seen in " (html::count(others, "other session")) ". " }
-                        @if case.incomplete { "It showed more credentials and instances than the ledger keeps." }
+                        @if containment.incomplete { "It used more credentials and instances than the ledger tracks." }
                     }))
                 }
             }
@@ -295,21 +296,21 @@ impl IncidentScreen {
         let credential =
             by.credential.map(|it| it.credential_id).or_else(|| self.lineage.sessions.get(&session.id)?.credentials.first().cloned());
         let offers = [
-            ("revoke", session, "Contain the session and all below"),
-            ("agent", named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id), "Contain the agent"),
-            ("credential", named(TargetKind::Credential, credential.unwrap_or_default()), "Contain the credential"),
+            ("revoke", session, "Contain session and sub-agents"),
+            ("agent", named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id), "Contain agent"),
+            ("credential", named(TargetKind::Credential, credential.unwrap_or_default()), "Contain credential"),
         ];
-        let in_force: Vec<_> = self.cases().into_iter().filter(|it| it.is_in_force()).collect();
+        let in_force: Vec<_> = self.containments().into_iter().filter(|it| it.is_in_force()).collect();
         let is_held = |target| self.containment.get().is_some_and(|known| known.in_force().any(|it| it.targets.contains(target)));
         html! {
-            @for (deed, target, label) in &offers {
+            @for (operation, target, label) in &offers {
                 @if target.id.is_empty() || is_held(target) {
-                    button disabled title=(if target.id.is_empty() { "The events name none" } else { "It is contained already" }) { (label) }
-                } @else { (decide(at, deed, &target.id, label)) }
+                    button disabled title=(if target.id.is_empty() { "Not named in the events" } else { "Already contained" }) { (label) }
+                } @else { (decide(at, operation, &target.id, label)) }
             }
-            @for case in &in_force { (decide(at, "release", case.containment_id, format!("Release containment {}", case.containment_id))) }
-            @if let (None, Some(case), 2..) = (self.incident(at), in_force.first(), at.roles.apply_version) {
-                (decide(at, "incident", case.containment_id, "Open an incident"))
+            @for containment in &in_force { (decide(at, "release", containment.containment_id, format!("Release containment {}", containment.containment_id))) }
+            @if let (None, Some(containment), 2..) = (self.incident(at), in_force.first(), at.roles.apply_version) {
+                (decide(at, "incident", containment.containment_id, "Open an incident"))
             }
         }
     }
@@ -321,11 +322,11 @@ impl IncidentScreen {
         let rows = html! { @for action in lineage.actions().rev().take(ACTIONS_SHOWN) { (lineage.row(at, &action, true)) } };
         html! {
             div.columns.uneven data-key="below" {
-                (panel("How far it got", lineage.basis(), reach::reach(at, lineage)))
-                (panel("What runs below it", lineage.basis(), self.containment.sessions(at, lineage, &tree, "No session is in the log for it.")))
+                (panel("Blast radius", lineage.basis(), reach::reach(at, lineage)))
+                (panel("Sub-agent sessions", lineage.basis(), self.containment.sessions(at, lineage, &tree, "No sessions.")))
             }
-            (panel("The last 20 actions", lineage.basis(),
-                table(&["Entry", "Time", "Session", "Action", "Verdict", "Outcome"], lineage.none("No action is in the log for it."), rows)))
+            (panel("Last 20 actions", lineage.basis(),
+                table(&["Entry", "Time", "Session", "Action", "Verdict", "Outcome"], lineage.none("No actions."), rows)))
         }
     }
 }

@@ -36,7 +36,7 @@ const ROWS_MAX: u32 = 100;
 pub(super) struct NowScreen {
     incidents: Loadable<IncidentList>,
     containment: Loadable<ContainmentIndex>,
-    waiting: Loadable<PendingApprovals>,
+    pending: Loadable<PendingApprovals>,
     rules: Loadable<ActiveRules>,
     unresolved: Loadable<UnresolvedIntents>,
     collectors: Loadable<Vec<CollectorActivity>>,
@@ -48,7 +48,7 @@ impl Screen for NowScreen {
         tokio::join!(
             view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, Listing::Active, view.connection()))),
             view.fill(|it| &mut it.containment, view.containment_index(&[], Listing::Active)),
-            view.fill(|it| &mut it.waiting, view.fetch(PendingApprovals::load(&view.tenant, view.connection()))),
+            view.fill(|it| &mut it.pending, view.fetch(PendingApprovals::load(&view.tenant, view.connection()))),
             view.fill(|it| &mut it.rules, view.fetch(ActiveRules::load(&view.tenant, view.connection()))),
             Self::tick(view),
             view.fill(|it| &mut it.collectors, view.fetch(CollectorActivity::load(&view.tenant, view.connection()))),
@@ -72,24 +72,24 @@ impl Screen for NowScreen {
         }
         view.update(|it| {
             it.containment.add(entries);
-            entries.iter().for_each(|entry| it.unasked.grow(entry.index.0, |lately| lately.add(entry)));
+            entries.iter().for_each(|entry| it.unasked.grow(entry.index.0, |recent| recent.add(entry)));
             entries.iter().for_each(|entry| it.collectors.grow(entry.index.0, |all| CollectorActivity::apply(all, entry)));
         });
         rules::follow(view, |it| &mut it.rules, entries).await;
-        approvals::follow(view, |it| &mut it.waiting, entries).await
+        approvals::follow(view, |it| &mut it.pending, entries).await
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let body = html! {
             div.columns.fixed {
                 (self.incidents.panel("Open incidents", |it| open_incidents(at, it)))
-                (self.waiting.panel("Approvals waiting", |it| approvals::list(at, it)))
+                (self.pending.panel("Pending approvals", |it| approvals::list(at, it)))
                 (self.containment.panel("Containments", |it| containments(at, it)))
                 (self.rules.panel("Recent findings", |it| rules::recent_findings(at, it)))
-                (self.unresolved.panel("Allowed, without an outcome", |it| unresolved(at, it)))
+                (self.unresolved.panel("Actions without an outcome", |it| unresolved(at, it)))
                 (self.collectors.panel("Silent collectors", |it| silent(at, it)))
             }
-            (self.unasked.panel("Accesses that nobody asked for", |it| it.show(at)))
+            (self.unasked.panel("Accesses without authorization", |it| it.show(at)))
         };
         let mut lines =
             Vec::from(["incident list", "approval list", "contain list", "access collector list"].map(|command| at.line(command)));
@@ -108,11 +108,11 @@ fn open_incidents(at: &RequestContext, incidents: &IncidentList) -> Markup {
             tr data-key=(it.incident_id) {
                 td { a href=(at.link("/incident", "id", &it.incident_id)) { (text(&it.title)) } }
                 td { (html::severity(it.severity())) }
-                td { "to be marked as " (words(it.next())) @if let Some(deadline) = it.deadline() { ": " (html::due(deadline)) } }
+                td { (words(it.next())) @if let Some(deadline) = it.deadline() { ": " (html::due(deadline)) } }
             }
         }
     };
-    table(&["Incident", "Severity", "Next stage"], "The node lists no open incident.", rows)
+    table(&["Incident", "Severity", "Next stage"], "No open incidents.", rows)
 }
 
 fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
@@ -126,7 +126,7 @@ fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
             }
         }
     };
-    html! { (links) (table(&["Containment", "Holds", "Reason"], "The node lists no containment in force.", rows)) }
+    html! { (links) (table(&["Containment", "Target", "Reason"], "No active containments.", rows)) }
 }
 
 fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Markup {
@@ -141,7 +141,7 @@ fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Markup {
     };
     html! {
         @if list.has_more { p.muted { "The oldest " (ROWS_MAX) ". The command below lists all." } }
-        (table(&["Intent", "Session", "Since"], "The node lists no intent that has waited a minute for its outcome.", rows))
+        (table(&["Intent", "Session", "Since"], "No outcome is more than a minute overdue.", rows))
     }
 }
 
@@ -152,8 +152,8 @@ fn silent(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
         }
     };
     let none = match collectors.len() {
-        0 => "The node lists no collector for this tenant, so nothing is recorded.".to_owned(),
-        _ => format!("The node has an entry of every collector from the last {}.", html::duration(SILENCE_MAX_NS)),
+        0 => "No collectors, so nothing is recorded.".to_owned(),
+        _ => format!("All collectors reported in the last {}.", html::duration(SILENCE_MAX_NS)),
     };
     table(&["Collector", "Last entry"], &none, rows)
 }

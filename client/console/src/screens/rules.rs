@@ -38,11 +38,7 @@ pub(super) fn recent_findings(at: &RequestContext, active: &ActiveRules) -> Mark
             tr data-key=(rule.id) { td { (html::severity(rule.severity)) " " (at.name(Dimension::Rule, &rule.id)) } (counted(at, count)) }
         }
     };
-    let none = if active.rules.is_empty() {
-        "The node lists no rules in force, so no rule can match."
-    } else {
-        "The node counts no finding of the rules in force in the last day."
-    };
+    let none = if active.rules.is_empty() { "No active rules." } else { "No findings in the last 24 hours." };
     table(&["Rule", &since(active), "Newest"], none, rows)
 }
 
@@ -81,10 +77,10 @@ impl Screen for RulesScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show the result");
+        let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show result");
         let body = html! {
             @if let Some(file) = &at.flash.file { (self.result(at, file)) }
-            (self.in_force.panel("In force", |it| in_force(at, it)))
+            (self.in_force.panel("Active rules", |it| in_force(at, it)))
             (panel("Simulation", html! {}, form))
         };
         let mut lines = vec![CommandLine::new("rules show"), CommandLine::new("rules simulate rules.cedar --out simulation.json")];
@@ -117,7 +113,7 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
             tr data-key=(rule.id) {
                 td { (at.name(Dimension::Rule, &rule.id)) div.muted { (text(&rule.description)) } }
                 td { (html::severity(rule.severity)) }
-                td { (rule.consequence.name().replace('_', " ")) @if rule.mode == Mode::Observe { " (observes only)" } }
+                td { (rule.consequence.name().replace('_', " ")) @if rule.mode == Mode::Observe { " (observe only)" } }
                 (counted(at, count))
             }
         }
@@ -126,12 +122,12 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
         @if let Some(set) = &active.set {
             dl {
                 dt { "Since" } dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
-                dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators whom an earlier log names")) }
+                dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators of an earlier log")) }
                 dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
             }
         }
-        (table(&["Rule", "Severity", "When it matches", &since(active), "Newest finding"], "The node lists no rules in force.", rows))
-        @if !active.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
+        (table(&["Rule", "Severity", "On match", &since(active), "Newest finding"], "No active rules.", rows))
+        @if !active.rules.is_empty() { details { summary { "Cedar source" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
     }
 }
 
@@ -150,16 +146,16 @@ impl RulesScreen {
             };
             html! {
                 p {
-                    (text(&found.events)) " events from entry " (text(&found.from)) " to before " (text(&found.to)) ", each judged by itself. "
-                    @if is_signed_for { "The activation of the rules in force names this report." }
+                    (text(&found.events)) " events from entry " (text(&found.from)) " to before " (text(&found.to)) ", each evaluated on its own. "
+                    @if is_signed_for { "The activation of the active rules names this report." }
                 }
-                (table(&["Rule", "Same findings", "Added", "Removed", "First entries"], "The simulation lists no finding.", rows))
+                (table(&["Rule", "Unchanged", "Added", "Removed", "First entries"], "No findings.", rows))
             }
         });
         panel(
-            "Result of the simulation",
+            "Simulation result",
             if is_report(file) {
-                html! { span.basis { "Word of the file" } }
+                html! { span.basis { "Unverified (uploaded file)" } }
             } else {
                 self.simulation.basis()
             },

@@ -66,7 +66,7 @@ struct SearchResult {
 async fn find(at: &RequestContext) -> Result<WithBasis<SearchResult>> {
     let (exact, connection) = (at.query.text("q"), at.connection());
     let typed = exact.trim();
-    ensure!((1..=4_096).contains(&typed.len()), "the console cannot look that up: an id has 1 to 4,096 bytes");
+    ensure!((1..=4_096).contains(&typed.len()), "cannot search for that: an id has 1 to 4,096 bytes");
     let mut keys: Vec<_> = BTreeSet::from([exact, typed]).into_iter().flat_map(|id| KINDS.map(|kind| at.key(kind, id))).collect();
     let people: BTreeSet<_> =
         principals(at, typed).await?.into_iter().map(|(issuer, subject)| format!("{issuer} {subject}").trim_start().to_owned()).collect();
@@ -97,12 +97,8 @@ impl Screen for SearchScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let lines = self.found.get().map(|it| trace::line(at.line("lineage"), &it.question())).into_iter().collect();
-        PageContent {
-            title: format!("Look up {}", at.query.text("q")),
-            body: self.found.panel("What the id names", |it| it.show(at)),
-            lines,
-        }
+        let lines = self.found.get().map(|it| trace::line(at.line("lineage"), &it.lineage_query())).into_iter().collect();
+        PageContent { title: format!("Search: {}", at.query.text("q")), body: self.found.panel("Results", |it| it.show(at)), lines }
     }
 }
 
@@ -112,11 +108,11 @@ impl SearchResult {
     }
 
     /// The lineage query for the keys that have entries, or for all keys if none has.
-    fn question(&self) -> QueryParams {
+    fn lineage_query(&self) -> QueryParams {
         let keys: Vec<_> = self.tried.iter().filter(|(key, _)| key.dimension() != Dimension::ParentSession).collect();
         let is_missed = keys.iter().all(|(_, count)| count.entries == 0);
-        let asked = keys.into_iter().filter(|(_, count)| is_missed || count.entries > 0);
-        asked.fold(QueryParams::of("direction", "none").and("depth", 0), |all, (key, _)| {
+        let params = keys.into_iter().filter(|(_, count)| is_missed || count.entries > 0);
+        params.fold(QueryParams::of("direction", "none").and("depth", 0), |all, (key, _)| {
             all.and(dimension_name(key.dimension()), &key.value)
         })
     }
@@ -135,12 +131,12 @@ impl SearchResult {
             return table(&["Kind", "Id", "In the log"], "", rows);
         }
         html! {
-            (note(Tone::Open, html! { strong { "The console cannot look that up. " } "It may still be in the log, under another id or inside an entry." }))
+            (note(Tone::Open, html! { strong { "No exact match. " } "It may still be in the log, under another id or inside an entry." }))
             p { "The ledger has keys for the exact id of a session, agent, person, resource, tool (as server/name), server, system, credential, collector or rule. "
                 "You can also type an incident, or the number of an entry or a containment. It has no key for names, trace ids, parts of ids, or the text of calls." }
             p { "For a person, try the issuer, a space and the subject. "
                 @if at.console.pseudonyms.is_empty() { "Imports store people under pseudonyms: start the console with " code { "--pseudonym-key" } " to find those." } }
-            p { a href=(at.address("/lineage", &self.question())) { "Ask for a proof about exactly this id" } }
+            p { a href=(at.address("/lineage", &self.lineage_query())) { "Run a verified query for this id" } }
         }
     }
 }

@@ -45,13 +45,13 @@ impl Screen for CommandFileScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let choose = html! {
             p { "Some commands take two people, such as a release. Open the file that the first person gave you. You read it before you sign." }
-            (at.upload("Command file", "Read the file"))
+            (at.upload("Command file", "Review file"))
         };
         let body = html! {
             @if let Some(Ok(file)) = &self.file {
                 div.columns.signing {
                     div { (content(file)) @if is_of_tenant(at, file.action()) { (self.preview.show(at, file.action())) } }
-                    (panel("The next step", html! {}, self.next_step(at, file)))
+                    (panel("Next step", html! {}, self.next_step(at, file)))
                 }
             } @else {
                 @if let Some(Err(problem)) = &self.file { (note(Tone::Bad, text(&problem.text))) }
@@ -61,7 +61,7 @@ impl Screen for CommandFileScreen {
         let lines = ["access command show FILE", "access command sign FILE --signer OPERATOR=KEYFILE", "access command submit FILE"]
             .map(CommandLine::new)
             .into();
-        PageContent { title: "A command for two people".to_owned(), body, lines }
+        PageContent { title: "Sign a command file".to_owned(), body, lines }
     }
 }
 
@@ -76,27 +76,27 @@ fn content(file: &CommandFile) -> Markup {
         p.lead { (text(&describe::action_detail(file.action()))) }
         dl {
             dt { "Log" } dd { (text(file.origin())) }
-            dt { "Signed as" } dd { (text(&file.signers().join(", "))) div.muted { "The signatures fit the bytes. The ledger checks whose keys they are." } }
+            dt { "Signed as" } dd { (text(&file.signers().join(", "))) div.muted { "The signatures match the command. The ledger checks whose keys they are." } }
             dt { "Needs" } dd { (html::count(needed, &words(role))) }
             dt { "Expires" } dd { (time(file.expires_unix_ns())) }
         }
         pre { (escape_json(&format!("{:#}", serde_json::json!(file.document().command)))) }
     };
-    panel("What the bytes say", html! { span.basis { "Decoded by this console" } }, body)
+    panel("Signed command", html! { span.basis { "Decoded by this console" } }, body)
 }
 
 impl CommandFileScreen {
     fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
-        let slip = QueryParams::of("slip", at.query.text("slip"));
+        let flash = QueryParams::of("flash", at.query.text("flash"));
         let name = if let Action::Release(it) = file.action() { format!("release-{}", it.containment_id) } else { "signed".to_owned() };
         html! {
             @if file.expires_unix_ns() < now_ns() { (note(Tone::Bad, "This command has expired. The first person must sign it again.")) }
             @else if file.is_signed_by_enough() {
                 p { "The command has all its signatures." }
-                form method="post" action="/sign" { (html::hidden(&slip.and("tenant", &at.tenant).and("back", at.again()))) button.primary { "Submit" } }
+                form method="post" action="/sign" { (html::hidden(&flash.and("tenant", &at.tenant).and("back", at.refresh_address()))) button.primary { "Submit" } }
             } @else if at.console.signer.as_ref().is_some_and(|own| file.signers().contains(&own.operator_id.as_str())) {
                 (note(Tone::Open, html! { strong { "Nothing has changed yet. " } "Give the file to a second person, who opens it under \"Sign a file\" in their own console." }))
-                a.button.primary href=(at.address("/file", &slip.and("name", name))) { "Download the file" }
+                a.button.primary href=(at.address("/file", &flash.and("name", name))) { "Download file" }
             } @else { (self.preview.blocks(file.action()).unwrap_or_else(|| sign::form(at, None, html! {}, "Sign and submit"))) }
         }
     }

@@ -35,7 +35,7 @@ pub(super) struct SessionScreen {
     lineage: LineageTrace,
 }
 
-fn question(at: &RequestContext) -> QueryParams {
+fn lineage_query(at: &RequestContext) -> QueryParams {
     trace::below(QueryParams::of("session", at.query.text("id"))).and("kind", "session")
 }
 
@@ -47,7 +47,7 @@ impl Screen for SessionScreen {
             let rejected = Rejections::load(&view.session(id), last, view.connection()).await?;
             view.update(|it| it.rejected = Some(rejected));
         }
-        view.trace(|it| &mut it.lineage, &question(view)).await?;
+        view.trace(|it| &mut it.lineage, &lineage_query(view)).await?;
         view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[]).await;
         Ok(())
     }
@@ -60,39 +60,42 @@ impl Screen for SessionScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let (id, lineage) = (at.query.text("id"), &self.lineage);
-        let below = self.containment.sessions(at, lineage, &lineage.tree(|of, _| of == id), "No session is in the log under this id.");
+        let below = self.containment.sessions(at, lineage, &lineage.tree(|of, _| of == id), "No sessions.");
         let body = html! {
             div data-key="state" { (self.containment.state(at, &at.target(TargetKind::Session, id), lineage, Tone::Plain)) }
             div.actions {
-                (export::button(at, &question(at), "Export the evidence"))
+                (export::button(at, &lineage_query(at), "Export evidence"))
                 a.button href=(at.link("/lineage", "session", id)) { "Lineage" }
-                a.button href=(at.link("/incident", "session", id)) { "How far it got" }
+                a.button href=(at.link("/incident", "session", id)) { "Blast radius" }
                 (decide(at, "revoke", id, "Contain"))
                 @if self.rejected.is_none() { (decide(at, "seal", id, "Seal")) }
             }
             div.columns.uneven.fixed.low {
                 (self.containment.panel("Summary", |it| self.summary(at, it.session(id))))
-                (panel("Sessions below it", lineage.basis(), below))
+                (panel("Sub-agent sessions", lineage.basis(), below))
             }
             (panel("Timeline", lineage.basis(), self.timeline(at, id)))
         };
-        let lines =
-            vec![at.line("session show").operand(id), trace::line(at.line("lineage"), &question(at)), export::line(at, &question(at))];
+        let lines = vec![
+            at.line("session show").operand(id),
+            trace::line(at.line("lineage"), &lineage_query(at)),
+            export::line(at, &lineage_query(at)),
+        ];
         PageContent { title: format!("Session {id}"), body, lines }
     }
 }
 
 impl SessionScreen {
     fn summary(&self, at: &RequestContext, session: Option<&v1::SessionSummary>) -> Markup {
-        let Some(it) = session else { return html::empty("The node listed no such session. Check the spelling and the tenant.") };
+        let Some(it) = session else { return html::empty("Session not found. Check the spelling and the tenant.") };
         html! {
             dl {
                 dt { "Agent" } dd { (at.name(Dimension::Agent, &it.agent_id)) }
-                dt { "For" } dd { (at.person(it.initiator.as_ref())) " " span.muted { (text(it.initiator.as_ref().map_or("", |by| &by.issuer))) } }
-                @if !it.parent_session_id.is_empty() { dt { "Below" } dd { (at.name(Dimension::Session, &it.parent_session_id)) } }
+                dt { "Initiator" } dd { (at.person(it.initiator.as_ref())) " " span.muted { (text(it.initiator.as_ref().map_or("", |by| &by.issuer))) } }
+                @if !it.parent_session_id.is_empty() { dt { "Parent session" } dd { (at.name(Dimension::Session, &it.parent_session_id)) } }
                 dt { "Entries" } dd { (html::number(it.entries)) ", from " (at.entry(it.first_index)) " to " (at.entry(it.last_index)) }
                 dt { "Seal" } dd { @if let Some(rejected) = &self.rejected { "Sealed. Rejected since: " (rejected) }
-                    @else if it.sealed { "Sealed" } @else { "Not sealed: more may follow" } }
+                    @else if it.sealed { "Sealed" } @else { "Not sealed" } }
             }
         }
     }
@@ -118,17 +121,17 @@ impl SessionScreen {
                 (self.lineage.row(at, &self.lineage.action(entry), false))
                 @for (_, gap) in gaps.iter().filter(|(after, _)| *after == position) {
                     tr.gap data-key={ "gap" (gap.from_unix_ns) } { td colspan="5" {
-                        strong { "Gap. " } "Nobody watched from " (time(gap.from_unix_ns)) @if let Some(to) = gap.to_unix_ns { " to " (time(to)) } @else { " on" } "."
+                        strong { "Gap. " } "Not monitored from " (time(gap.from_unix_ns)) @if let Some(to) = gap.to_unix_ns { " to " (time(to)) } @else { " onward" } "."
                     } }
                 }
             }
         };
         let refused = own.iter().filter(|it| is_action(it) && is_blocked(it)).count();
         html! {
-            (self.lineage.trouble())
+            (self.lineage.problems())
             p { strong { (self.lineage.total(own.len(), "entry")) } " · " (html::count(refused, "action")) " not allowed" @if !gaps.is_empty() { " · " (html::count(gaps.len(), "gap")) } }
             (links)
-            (table(&["Entry", "Time", "What", "Verdict", "Outcome"], self.lineage.none("No entry of the log belongs to this session."), rows))
+            (table(&["Entry", "Time", "Event", "Verdict", "Outcome"], self.lineage.none("No entries in this session."), rows))
             (links)
         }
     }

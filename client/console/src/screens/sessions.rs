@@ -48,19 +48,19 @@ pub(super) struct SessionsScreen {
 
 impl Screen for SessionsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        let (asked, client) = (&view.query, &view.connection().client);
-        let people = if let Some(typed) = asked.get("person") { principals(view, typed.trim()).await? } else { BTreeSet::new() };
+        let (params, client) = (&view.query, &view.connection().client);
+        let people = if let Some(typed) = params.get("person") { principals(view, typed.trim()).await? } else { BTreeSet::new() };
         let filter = v1::SessionFilter {
-            agent_id: asked.text("agent").to_owned(),
+            agent_id: params.text("agent").to_owned(),
             subjects: people.into_iter().map(|(_, subject)| subject).collect::<BTreeSet<_>>().into_iter().collect(),
-            tool: asked.text("tool").to_owned(),
-            resource: asked.text("resource").to_owned(),
-            verdict: asked.choice("verdict", &VERDICTS.map(|(name, _, verdict)| (name, verdict)))?.map_or(0, Into::into),
-            from_unix_ns: asked.time("from")?.unwrap_or_default(),
-            to_unix_ns: asked.time("to")?.unwrap_or_default(),
+            tool: params.text("tool").to_owned(),
+            resource: params.text("resource").to_owned(),
+            verdict: params.choice("verdict", &VERDICTS.map(|(name, _, verdict)| (name, verdict)))?.map_or(0, Into::into),
+            from_unix_ns: params.time("from")?.unwrap_or_default(),
+            to_unix_ns: params.time("to")?.unwrap_or_default(),
         };
         view.update(|it| it.subjects.clone_from(&filter.subjects));
-        let mut cursor = Some(asked.number("before")?.map_or(SessionCursor::start(client).await?, SessionCursor));
+        let mut cursor = Some(params.number("before")?.map_or(SessionCursor::start(client).await?, SessionCursor));
         let (mut found, mut size) = (Vec::new(), None);
         while let Some(from) = cursor.filter(|_| found.len() < ROWS) {
             let (page, next) = from.page(&view.tenant, &filter, ROWS - found.len(), client).await?;
@@ -100,7 +100,7 @@ impl Screen for SessionsScreen {
             }
             p.ticker {
                 @if let Some((count, newest)) = &self.news {
-                    a href=(at.again()) { (html::count(*count, "new event")) } " since this list. The newest is in "
+                    a href=(at.refresh_address()) { (html::count(*count, "new event")) } " since this list. The newest is in "
                     (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " " (at.verdict(newest))
                 }
             }
@@ -117,19 +117,19 @@ impl Screen for SessionsScreen {
 impl SessionsScreen {
     fn list(&self, at: &RequestContext, found: &[v1::SessionOverview]) -> Markup {
         let ids: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.session.as_ref()?.session_id)).collect();
-        let question = ids.iter().fold(QueryParams::of("direction", "none").and("depth", 0), |asked, id| asked.and("session", id));
+        let lineage_query = ids.iter().fold(QueryParams::of("direction", "none").and("depth", 0), |params, id| params.and("session", id));
         let rows = html! { @for it in found { @if let Some(session) = &it.session { (self.row(at, it, session)) } } };
-        let none = if self.is_finished { "The node lists no session that matches. That is no proof: the lineage of an id is." } else { "" };
+        let none = if self.is_finished { "No matching sessions. This list is unverified. Use Lineage for proof." } else { "" };
         html! {
             div.actions {
-                @if !self.is_finished { (badge(Tone::Open, format!("Unfinished: {} so far", html::count(ids.len(), "session")))) }
-                @else if !ids.is_empty() { (export::button(at, &question, &format!("Export this selection: {}", html::count(ids.len(), "session")))) }
+                @if !self.is_finished { (badge(Tone::Open, format!("In progress: {} so far", html::count(ids.len(), "session")))) }
+                @else if !ids.is_empty() { (export::button(at, &lineage_query, &format!("Export this selection: {}", html::count(ids.len(), "session")))) }
                 @if let Some(next) = self.next {
-                    a href=(at.address("/sessions", &at.query.without(&["before", "view", "slip"]).and("before", next.0))) { "Older sessions" }
+                    a href=(at.address("/sessions", &at.query.without(&["before", "view", "flash"]).and("before", next.0))) { "Older sessions" }
                     span.muted { "The export covers this page only." }
                 }
             }
-            (table(&["Session", "Began", "Who", "Why", "Outcome", "Record", "Seen by"], none, rows))
+            (table(&["Session", "Started", "Actor", "Purpose", "Outcome", "Entries", "Vantage"], none, rows))
         }
     }
 
@@ -155,7 +155,7 @@ impl SessionsScreen {
                     (html::count(session.entries, "entry")) @if session.sealed { ", sealed" } @else { ", not sealed" }
                     div.muted {
                         @if overview.unresolved > 0 { (some) (html::count(overview.unresolved, "outcome")) " missing" }
-                        @else if overview.partial { "read in part" } @else { "no outcome missing" }
+                        @else if overview.partial { "partly checked" } @else { "All outcomes recorded" }
                     }
                 }
                 td { (overview.vantages().map(|from| words(from).replace(" observed", "")).collect::<Vec<_>>().join(", ")) }

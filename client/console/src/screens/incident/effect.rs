@@ -23,25 +23,25 @@ const CARRIED_OUT_SHOWN: usize = 20;
 pub(super) fn show(
     at: &RequestContext,
     effect: &ContainmentEffect,
-    case: &Containment,
+    containment: &Containment,
     session: Option<&v1::SessionSummary>,
     outlets: &Loadable<OutletList>,
 ) -> Markup {
     html! {
-        @if !case.is_in_force() { (note(Tone::Open, format!("Entry {} released this containment.", case.released_by_index))) }
+        @if !containment.is_in_force() { (note(Tone::Open, format!("Entry {} released this containment.", containment.released_by_index))) }
         div.columns {
-            div { h3 { "What each receiver answered" } (outlets.show(|all| deliveries(effect, case, &session.cloned().unwrap_or_default(), all))) }
-            div { h3 { "What was carried out all the same" } (violations(at, effect)) }
+            div { h3 { "Outlet deliveries" } (outlets.show(|all| deliveries(effect, containment, &session.cloned().unwrap_or_default(), all))) }
+            div { h3 { "Ran despite the block" } (violations(at, effect)) }
         }
     }
 }
 
-fn deliveries(effect: &ContainmentEffect, case: &Containment, session: &v1::SessionSummary, outlets: &OutletList) -> Markup {
-    let release = (!case.is_in_force()).then_some(v1::ContainmentChange::Released);
+fn deliveries(effect: &ContainmentEffect, containment: &Containment, session: &v1::SessionSummary, outlets: &OutletList) -> Markup {
+    let release = (!containment.is_in_force()).then_some(v1::ContainmentChange::Released);
     let change = |of: v1::ContainmentChange| v1::Containment {
         change: of.into(),
-        action: case.action,
-        targets: case.targets.clone(),
+        action: containment.action,
+        targets: containment.targets.clone(),
         ..Default::default()
     };
     let changes: Vec<_> = [v1::ContainmentChange::Began].into_iter().chain(release).map(change).collect();
@@ -53,7 +53,7 @@ fn deliveries(effect: &ContainmentEffect, case: &Containment, session: &v1::Sess
             .count()
     };
     // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one is another tenant's.
-    let is_own = case.targets.iter().all(|it| it.tenant_id != "*");
+    let is_own = containment.targets.iter().all(|it| it.tenant_id != "*");
     let mut known: BTreeMap<_, _> = effect.deliveries.keys().filter(|_| is_own).map(|(_, _, id)| (id, None)).collect();
     known.extend(outlets.outlets.iter().filter_map(|status| status.outlet.as_ref().map(|it| (&it.outlet_id, Some((status, due(it)))))));
     let rows = html! {
@@ -63,25 +63,25 @@ fn deliveries(effect: &ContainmentEffect, case: &Containment, session: &v1::Sess
                 td { (text(id)) }
                 td {
                     @for DeliveryAttempt { delivery: it, delay_ns: after_ns } in &answers {
-                        div { @if release.is_some() && it.entry_index > case.released_by_index { "The release: " } (answer(it, *after_ns)) }
+                        div { @if release.is_some() && it.entry_index > containment.released_by_index { "Release: " } (answer(it, *after_ns)) }
                     }
                     @if let Some((status, _)) = listed.filter(|(_, due)| answers.len() < *due) {
-                        (badge(Tone::Open, "no answer recorded")) " " (forecast::trouble(status))
-                        @if status.state_by_index > case.cause_index { "The outlet was registered or changed after the containment." }
+                        (badge(Tone::Open, "no delivery recorded")) " " (forecast::problems(status))
+                        @if status.state_by_index > containment.cause_index { "The outlet was registered or changed after the containment." }
                         @if status.dropped > 0 { " It has dropped " (html::count(status.dropped, "message")) "." }
-                    } @else if answers.is_empty() { span.muted { "It gets no message." } }
+                    } @else if answers.is_empty() { span.muted { "Not notified." } }
                 }
             }
         }
     };
-    table(&["Outlet", "Answer"], "No outlet is registered, so no other system has heard of it.", rows)
+    table(&["Outlet", "Delivery"], "No outlets are registered, so no other system was notified.", rows)
 }
 
 fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
     html! {
         @if !effect.allowed.is_empty() { (note(Tone::Bad, format!("The ledger allowed {} under this containment.", html::count(effect.allowed.len(), "event")))) }
-        @if effect.carried_out.is_empty() { p { "No collector has reported a denied action as carried out." } } @else {
-            (note(Tone::Bad, html! { strong { (html::count(effect.carried_out.len(), "denied action")) " carried out. " } "Stop the agent where it runs." }))
+        @if effect.carried_out.is_empty() { p { "No denied action was reported as run." } } @else {
+            (note(Tone::Bad, html! { strong { (html::count(effect.carried_out.len(), "denied action")) " ran anyway. " } "Stop the agent where it runs." }))
             ul {
                 @for it in effect.carried_out.iter().take(CARRIED_OUT_SHOWN) { li { (at.entry(it.index.0)) " " (text(&it.tool)) " " (text(&it.resource)) } }
             }
@@ -94,7 +94,7 @@ fn answer(delivery: &v1::OutletDelivery, after_ns: u64) -> Markup {
     html! {
         @match delivery.result() {
             v1::DeliveryResult::Delivered => (badge(Tone::Plain, "acknowledged")),
-            v1::DeliveryResult::DeadLetter => (badge(Tone::Bad, "failed, given up")),
+            v1::DeliveryResult::DeadLetter => (badge(Tone::Bad, "failed permanently")),
             other => (badge(Tone::Bad, format!("failing: {}", words(other)))),
         }
         @if delivery.http_status != 0 { " HTTP " (delivery.http_status) } " " (text(&delivery.error)) " after " (describe::delay(after_ns))

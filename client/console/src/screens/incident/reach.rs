@@ -20,7 +20,7 @@ const KINDS: [Dimension; 6] =
 
 pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     if lineage.reached.is_empty() {
-        return html::empty(lineage.none("No event is in the log for it."));
+        return html::empty(lineage.none("No events."));
     }
     html! { @for kind in KINDS { @if let Some(reached) = lineage.reached.get(&kind) { (of_kind(at, lineage, kind, reached)) } } }
 }
@@ -46,10 +46,10 @@ fn of_kind(at: &RequestContext, lineage: &LineageTrace, kind: Dimension, reached
                     @if count > 0 { " " (badge(tone, format!("{} {}", html::number(count), words(class)))) }
                 }
             }
-            (table(&["Name", "Allowed events", "Other events"], "", rows))
+            (table(&["Name", "Allowed events", "Blocked events"], "", rows))
             @if reached.len() > NAMES_SHOWN {
-                @let starts = lineage.starts.iter().fold(QueryParams::default(), |asked, key| asked.and(dimension_name(key.dimension), &key.value));
-                p { a href=(at.address("/lineage", &trace::below(starts))) { "See all in the lineage" } }
+                @let starts = lineage.starts.iter().fold(QueryParams::default(), |params, key| params.and(dimension_name(key.dimension), &key.value));
+                p { a href=(at.address("/lineage", &trace::below(starts))) { "View all in Lineage" } }
             }
         }
     }

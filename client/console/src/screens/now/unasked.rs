@@ -83,12 +83,12 @@ impl RecentUnasked {
         let window = html::duration(self.window_ns);
         html! {
             @match &self.count {
-                UnaskedCount::NoTargets => (html::empty("No collector reports for a target, so an agent that does not ask stays unseen.")),
-                UnaskedCount::NoReports => (html::empty(&format!("The node has no report of a target from the last {window}."))),
+                UnaskedCount::NoTargets => (html::empty("No collector reports for a target system, so an agent that skips authorization is not detected.")),
+                UnaskedCount::NoReports => (html::empty(&format!("No reports from target systems in the last {window}."))),
                 UnaskedCount::TooMany => (html::note(Tone::Open, "Not counted: there are too many entries for this page. The command below counts them.")),
                 UnaskedCount::Of(found) => {
                     p {
-                        strong { (number(found.accesses.len())) " unasked" } " of " (number(found.reported.0)) " that targets reported in the last "
+                        strong { (number(found.accesses.len())) " without authorization" } " of " (number(found.reported.0)) " that targets reported in the last "
                         (window) "; " (number(found.of_unregistered_agents.0)) " by unregistered agents. "
                         @if found.accesses.len() > ROWS_MAX { "The command below lists all." }
                     }
@@ -96,7 +96,7 @@ impl RecentUnasked {
                     @if !found.accesses.is_empty() { (rows(at, found)) }
                 }
             }
-            @if self.later > 0 { p { (number(self.later)) " reported since. " a href=(at.again()) { "Count again" } } }
+            @if self.later > 0 { p { (number(self.later)) " reported since. " a href=(at.refresh_address()) { "Recount" } } }
         }
     }
 }
