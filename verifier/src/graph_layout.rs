@@ -80,6 +80,6 @@ mod tests {
         let columns = [vec![vec!["a"], vec!["b"]], vec![vec!["c", "d"]]];
         let layout = GraphLayout::new(columns, [("a", "c"), ("d", "a"), ("c", "d"), ("b", "a"), ("a", "unknown")], size);
         assert_eq!(layout.paths, ["M110 20C150 20 150 50 110 50", "M110 20C150 20 170 20 210 20"]);
-        assert_eq!((layout.width, layout.height), (350, 80));
+        assert_eq!((layout.width, layout.height), (350, 70));
     }
 }

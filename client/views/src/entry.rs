@@ -28,9 +28,11 @@ pub struct DecodedEntry {
     session_root: String,
     /// The size of the checkpoint that proves it. Only `proofline log show` adds this.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Decimal")]
     checkpoint_size: Option<Decimal>,
     /// Only `proofline log show` adds this.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     leaf_hash: Option<String>,
     #[serde(skip)]
     event: Option<v1::Event>,

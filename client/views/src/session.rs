@@ -36,6 +36,7 @@ pub struct Session {
     contained: IsContained,
     /// The containment that covers it: a revocation, if there are several.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Decimal")]
     containment_id: Option<Decimal>,
     #[serde(skip)]
     containment: ContainmentState,

@@ -84,7 +84,9 @@ impl ContainmentIndex {
     /// Returns the containments that cover one of the subjects, and the released ones that named one.
     pub fn concerning(&self, subjects: &[v1::Target]) -> Vec<&Containment> {
         let covering: BTreeSet<_> = subjects.iter().flat_map(|it| self.state_of(it).covering()).map(|it| it.containment_id).collect();
-        let concerns = |case: &&Containment| covering.contains(&case.containment_id) || case.targets.iter().any(|it| subjects.contains(it));
+        let concerns = |containment: &&Containment| {
+            covering.contains(&containment.containment_id) || containment.targets.iter().any(|it| subjects.contains(it))
+        };
         self.containments.iter().filter(concerns).collect()
     }
 
@@ -95,7 +97,7 @@ impl ContainmentIndex {
             return Vec::new();
         }
         let sessions = lineage.into_iter().flat_map(|it| it.sessions.keys()).map(|id| (TargetKind::Session, id.clone()));
-        let identities = self.in_force().flat_map(|case| &case.in_use).filter_map(|it| it.target.as_ref()).map(key);
+        let identities = self.in_force().flat_map(|containment| &containment.in_use).filter_map(|it| it.target.as_ref()).map(key);
         let all: BTreeSet<_> = self.states.keys().cloned().chain(sessions).chain(identities).collect();
         all.iter().map(|(kind, id)| self.target(*kind, id)).collect()
     }
@@ -119,10 +121,10 @@ impl ContainmentIndex {
         self.invalidate_states();
         let known = self.containments.iter_mut().find(|it| it.containment_id == change.containment_id);
         match (known.map(|it| &mut it.0), change.change()) {
-            (Some(case), Change::Released) => case.released_by_index = change.cause_index,
-            (Some(case), _) => {
-                let added: Vec<_> = change.targets.iter().filter(|it| !case.targets.contains(it)).cloned().collect();
-                case.targets.extend(added);
+            (Some(containment), Change::Released) => containment.released_by_index = change.cause_index,
+            (Some(containment), _) => {
+                let added: Vec<_> = change.targets.iter().filter(|it| !containment.targets.contains(it)).cloned().collect();
+                containment.targets.extend(added);
             }
             (None, Change::Began) => {
                 let v1::Containment { containment_id, action, targets, cause_index, reason, incident_id, incomplete, in_use, .. } =

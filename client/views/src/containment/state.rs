@@ -57,8 +57,10 @@ impl ContainmentState {
     /// The fallback without a node's report, as from releases up to 0.2.0. The list settles it only if no containment is in force, or
     /// if one names the subject itself.
     fn without_report(subject: &v1::Target, in_force: &[Containment]) -> Self {
-        let names_subject = |case: &&Containment| case.targets.iter().any(|it| it == subject || it.kind() == TargetKind::Tenant);
-        let covering = |case: &Containment| v1::CoveringContainment { containment_id: case.containment_id, action: case.action };
+        let names_subject =
+            |containment: &&Containment| containment.targets.iter().any(|it| it == subject || it.kind() == TargetKind::Tenant);
+        let covering =
+            |containment: &Containment| v1::CoveringContainment { containment_id: containment.containment_id, action: containment.action };
         match in_force.iter().filter(names_subject).map(covering).collect::<Vec<_>>() {
             named if !named.is_empty() => Self::Contained(named),
             _ if in_force.is_empty() => Self::NotContained,

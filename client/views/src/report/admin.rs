@@ -47,12 +47,15 @@ pub struct SignedCommandDocument {
 pub struct CommandDetails {
     /// The containment that a release ended.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Containment")]
     pub containment: Option<Containment>,
     /// The simulation that an activation of rules ran.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "SimulationResult")]
     pub simulation: Option<SimulationResult>,
     /// The origin of the log that follows an ended one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub successor: Option<String>,
 }
 

@@ -86,9 +86,11 @@ pub struct ProofExport {
     pub bytes: Decimal,
     /// The file with the entry, next to a receipt.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub entry: Option<String>,
     /// The file with the checkpoint, next to a receipt.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub checkpoint: Option<String>,
     pub report: FileVerification,
     pub held: HeldStatus,

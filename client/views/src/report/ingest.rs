@@ -49,6 +49,7 @@ pub struct AppendCounts {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ImportResult {
     #[serde(flatten)]
+    #[schemars(with = "InputCounts")]
     pub input: Option<InputCounts>,
     pub committed_payloads: Decimal,
     pub summary: AppendCounts,
@@ -102,6 +103,7 @@ pub struct ProposalReport {
     pub receipt: Proto<v1::EventReceipt>,
     /// What `proofline event outcome` takes, if the action is allowed.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub permit: Option<String>,
 }
 
