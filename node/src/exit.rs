@@ -1,7 +1,7 @@
 //! The exit codes of `proofline-node`: each tells a supervisor what it may do next.
 //!
 //! Nothing else in this crate names an exit code. No code below `main` exits the process: a part that detects a fatal condition reports a
-//! [`Failure`](crate::failure::Failure), and `main` turns it into one of these.
+//! [`Failure`], and `main` turns it into one of these.
 
 use std::process;
 

@@ -69,7 +69,7 @@ fn scaled(number: u64, units: &[(u64, &str)]) -> String {
 fn integer(expression: &Expr) -> Option<u64> {
     match expression {
         Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => number.base10_parse().ok(),
-        Expr::Binary(binary) => match (integer(&binary.left)?, binary.op, integer(&binary.right)?) {
+        Expr::Binary(binary) => match (integer(&binary.left)?, &binary.op, integer(&binary.right)?) {
             (left, BinOp::Mul(_), right) => left.checked_mul(right),
             (left, BinOp::Shl(_), right) => left.checked_shl(right.try_into().ok()?),
             _ => None,

@@ -91,7 +91,7 @@ pub(super) fn old_names(repository: &Repository, file: &str) -> Result<String> {
         let names: Option<Vec<_>> = pair.elems.iter().map(|name| Some(format!("`proofline {}`", source::string(name)?))).collect();
         names?.try_into().ok()
     };
-    let rows = match *constant.expr {
+    let rows = match &*constant.expr {
         Expr::Reference(slice) if let Expr::Array(pairs) = &*slice.expr => pairs.elems.iter().map(row).collect::<Option<Vec<_>>>(),
         _ => None,
     };

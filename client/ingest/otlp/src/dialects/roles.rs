@@ -38,7 +38,7 @@ pub enum SpanRole {
 #[derive(Clone, Copy, Debug)]
 pub struct RoleRule {
     pub dialect: Dialect,
-    /// The attribute; [`NAME`] is the span's name, and [`EVENT`] the name of a log event.
+    /// The attribute; `NAME` is the span's name, and `EVENT` the name of a log event.
     pub attribute: &'static str,
     /// The value; a star at its end stands for anything.
     pub value: &'static str,

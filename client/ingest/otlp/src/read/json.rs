@@ -27,7 +27,7 @@ const NAMED_MAX: usize = 8;
 /// It is no JSON, or has no telemetry in it; the text says what it has instead.
 pub fn read_json(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
     let value: Value<'_> = serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
-    let mut reading = JsonReader { document: ParsedDocument::default(), lines: LineTracker { text, at: 0, position: position } };
+    let mut reading = JsonReader { document: ParsedDocument::default(), lines: LineTracker { text, at: 0, position } };
     if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(DocumentError::NoTrace(has(&value))) }
 }
 
@@ -154,7 +154,7 @@ fn conventions<'a>(object: &'a Value<'a>) -> Option<&'a str> {
 }
 
 fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
-    let mut raw = RawSpan { position: position, is_traced: true, ..RawSpan::default() };
+    let mut raw = RawSpan { position, is_traced: true, ..RawSpan::default() };
     for (name, value) in span.iter_object().into_iter().flatten() {
         match name {
             "traceId" | "trace_id" => raw.trace = ids::id("traceId", value)?.map(TraceId),

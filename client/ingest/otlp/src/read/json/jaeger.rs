@@ -68,7 +68,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
         name: Cow::Borrowed(span.get("operationName").as_str().unwrap_or_default()),
         events: events.collect(),
         attributes,
-        position: position,
+        position,
         ..RawSpan::default()
     })
 }
