@@ -192,7 +192,9 @@ impl Ledger {
         if self.log.has_ended() && note.len() > LAST_CHECKPOINT_BYTES_MAX {
             return Err(Refusal::Malformed("the last checkpoint does not fit into the next genesis").into());
         }
-        let published = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().and_then(note_size).unwrap_or(0);
+        let stored = writes.bytes(Table::Checkpoint, key::SINGLE)?;
+        let published =
+            stored.as_deref().map_or(Some(0), note_size).ok_or(StoreFault::Damaged { table: Table::Checkpoint, key: Vec::new() })?;
         if parsed.size <= published {
             return Err(Refusal::CheckpointNotNewer { published }.into());
         }

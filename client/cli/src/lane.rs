@@ -55,16 +55,16 @@ impl CollectorArguments {
 
 impl LaneArguments {
     pub(crate) fn journals(&self, connection: &Connection) -> PathBuf {
-        self.of.journals(connection)
+        self.identity.journals(connection)
     }
 
     pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
-        self.of.named(connection)
+        self.identity.named(connection)
     }
 
     /// Opens the collector of the lane. Nothing is sent yet.
     pub(crate) fn open(&self, connection: &Connection) -> Result<Collector> {
-        self.of.open(self.lane, connection)
+        self.identity.open(self.lane, connection)
     }
 }
 

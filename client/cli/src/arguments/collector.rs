@@ -25,7 +25,7 @@ pub(crate) struct CollectorArguments {
 #[derive(Debug, Args)]
 pub(crate) struct LaneArguments {
     #[command(flatten)]
-    pub(crate) of: CollectorArguments,
+    pub(crate) identity: CollectorArguments,
     /// Lane, from 0 to 63; only one process at a time can use a lane
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..64), help_heading = COLLECTOR)]
     pub(crate) lane: u32,

@@ -276,7 +276,7 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
 }
 
 fn command(signed: &v1::SignedCommand) -> Value {
-    let command = v1::Command::decode(signed.command.as_slice()).unwrap_or_default();
+    let Ok(command) = v1::Command::decode(signed.command.as_slice()) else { return json!({ "unmapped": { "command": "unreadable" } }) };
     let Some(given) = &command.action else { return json!({}) };
     let name = form::to_json("Command", &command).ok().and_then(|it| it.as_object()?.keys().next().cloned());
     let signers: Vec<_> = signed.signatures.iter().map(|it| &it.operator_id).collect();

@@ -107,7 +107,8 @@ impl RemoteRelay {
 
     /// Checks that the relay's vantage is self-reported: a gateway's relay would vouch for what is only the agent's own report.
     async fn check(&self) -> Result<(), String> {
-        let found: Value = serde_json::from_slice(&self.call(Method::GET, "/mcp", String::new()).await?).unwrap_or_default();
+        let response = self.call(Method::GET, "/mcp", String::new()).await?;
+        let found: Value = serde_json::from_slice(&response).map_err(|error| format!("the relay's response is not JSON: {error}"))?;
         if text(&found, "vantage") == Some(v1::Vantage::SelfReported.as_str_name()) {
             return Ok(());
         }

@@ -26,7 +26,7 @@ pub(crate) struct OutcomeArguments {
     #[arg(value_enum)]
     pub(crate) status: StatusName,
     #[command(flatten)]
-    pub(crate) of: CollectorArguments,
+    pub(crate) identity: CollectorArguments,
 }
 
 /// Outcome of an action.
@@ -53,10 +53,10 @@ impl From<StatusName> for v1::OutcomeStatus {
 }
 
 pub(super) async fn run(arguments: OutcomeArguments, connection: &Connection) -> Result<CommandOutput> {
-    let OutcomeArguments { permit, status, of } = arguments;
+    let OutcomeArguments { permit, status, identity } = arguments;
     let until = Instant::now() + connection.client.retry().within;
     let mut collector: Collector = loop {
-        match of.open(permit.lane, connection) {
+        match identity.open(permit.lane, connection) {
             // Another `propose` briefly locks each lane.
             Err(error) if is_in_use(&error) && Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
             opened => break opened?,

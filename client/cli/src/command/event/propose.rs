@@ -45,7 +45,7 @@ Examples:
 #[command(after_help = PROPOSE_HELP)]
 pub(crate) struct ProposeArguments {
     #[command(flatten)]
-    pub(crate) of: CollectorArguments,
+    pub(crate) identity: CollectorArguments,
     /// Tenant of the session [default: the profile's]
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(crate) tenant: Option<String>,
@@ -115,9 +115,9 @@ impl FromStr for PermitName {
 }
 
 pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
-    let own = arguments.of.named(connection)?;
+    let own = arguments.identity.named(connection)?;
     let proposal = proposal(&arguments, own)?;
-    let proposer = arguments.of.proposer(connection)?;
+    let proposer = arguments.identity.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
         Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,

@@ -19,8 +19,8 @@ impl HeldCheckpoints {
     /// # Errors
     /// [`HeldError::File`] and [`HeldError::Form`].
     pub fn remembered(&self, policy: &Policy) -> Result<Policy, HeldError> {
-        let proofs = self.read()?.ends.into_iter().filter_map(|text| TlogProof::parse(text.as_bytes()).ok());
-        Ok(proofs.fold(policy.clone(), |policy, proof| policy.follow(&proof).unwrap_or(policy)))
+        let proofs = self.read()?.ends.into_iter().map(|text| TlogProof::parse(text.as_bytes()).map_err(|error| self.malformed(&error)));
+        Ok(proofs.collect::<Result<Vec<_>, _>>()?.into_iter().fold(policy.clone(), |policy, proof| policy.follow(&proof).unwrap_or(policy)))
     }
 
     /// Returns the signed notes that are held of all logs of the ledger that an origin belongs to.
@@ -44,7 +44,12 @@ impl HeldCheckpoints {
                 .ended(&held.origin)
                 .is_some_and(|ended| !(ended.proves(held) || (ended.end().is_loss() && held.size > ended.last().size)))
         };
-        Ok(self.of_ledger(origin)?.iter().filter_map(|note| Checkpoint::parse_note(note.as_bytes()).ok()).filter(is_open).collect())
+        let held: Result<Vec<_>, _> = self.of_ledger(origin)?.iter().map(|note| Checkpoint::parse_note(note.as_bytes())).collect();
+        Ok(held.map_err(|error| self.malformed(&error))?.into_iter().filter(is_open).collect())
+    }
+
+    fn malformed(&self, error: &dyn std::fmt::Display) -> HeldError {
+        HeldError::Form { path: self.path.clone(), why: error.to_string() }
     }
 
     /// Follows the planned changes of logs that the client knows. On return, their proofs are on disk.
