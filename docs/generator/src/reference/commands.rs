@@ -57,22 +57,18 @@ impl HelpPages {
         Ok(format!("```text\n{}\n```", codes.trim_start_matches('\n').trim_end()))
     }
 
-    /// Lists each variable with the first flag that it stands for, in each program.
+    /// Lists each variable with its flag, in each program. Of several descriptions, the shortest is the most general.
     pub(super) fn variables(&self) -> Result<String> {
-        let flag = Regex::new(r"(?m)^ +(?:-\w, )?(--[\w-]+)(?: <[^>]+>)?\s+([^\n]*?)\s*\[env: (\w+)=\]")?;
+        let flag = Regex::new(r"(?m)^ +(?:-\w, )?(--[\w-]+|\[[A-Z]+\])(?: <[^>]+>)?\s+([^\n]*?)\s*\[env: (\w+)=\]")?;
         let mut rows = BTreeMap::new();
         for (words, help) in &self.0 {
             for (_, [flag, meaning, name]) in flag.captures_iter(help).map(|found| found.extract()) {
                 let program = words.first().map_or("", String::as_str);
-                rows.entry((name, program)).or_insert([
-                    format!("`{name}`"),
-                    format!("`{program}`"),
-                    format!("`{flag}`"),
-                    meaning.to_owned(),
-                ]);
+                let row = [format!("`{name}`"), format!("`{program}`"), format!("`{flag}`"), meaning.to_owned()];
+                rows.entry((name, program)).or_insert_with(Vec::new).push(row);
             }
         }
-        Ok(markdown::table(["variable", "program", "flag", "meaning"], rows.into_values()))
+        Ok(markdown::table(["variable", "program", "flag", "meaning"], rows.into_values().filter_map(|uses| uses.into_iter().min_by_key(|[.., meaning]| meaning.len()))))
     }
 }
 
