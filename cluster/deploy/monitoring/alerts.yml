@@ -36,7 +36,7 @@ groups:
           description: >-
             Run `systemctl status proofline-node` there. If the node ended, look up its exit code before you restart it.
             If it runs, Prometheus shows the error on its page of targets.
-          runbook: docs/operating/runbook.md#a-node-ended
+          runbook: docs/operating/runbook.md#a-node-exited
 
       - alert: ProoflineNodeNotReady
         expr: proofline_ready == 0 and on (cluster) proofline_ready == 1
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: new entries get no checkpoint, so nobody can read or prove them"
           description: Too few nodes cosign. Search the leader's log for `a node did not cosign`, which gives name and reason.
-          runbook: docs/operating/monitor.md#who-does-not-cosign
+          runbook: docs/operating/monitor.md#a-node-does-not-cosign
 
       # `for` is as long as the range, here and in the next two rules: one bad moment on a quiet cluster is then not enough.
       - alert: ProoflineNodeDoesNotCosign
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.cosigner }} cosigns no checkpoint"
           description: Restart no other node. Search the leader's log for `a node did not cosign`, which gives the reason.
-          runbook: docs/operating/monitor.md#who-does-not-cosign
+          runbook: docs/operating/monitor.md#a-node-does-not-cosign
 
       - alert: ProoflineWitnessDoesNotCosign
         expr: |
@@ -183,7 +183,7 @@ groups:
             {{ $labels.cluster }}: the {{ $labels.certificate }} certificate of {{ $labels.instance }}
             {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}
           description: Renew it with `proofline ca renew`, or replace its file. The node needs no restart.
-          runbook: docs/operating/deploy.md#rotate-certificates
+          runbook: docs/operating/rotate-keys.md#rotate-certificates
 
       - alert: ProoflineCertificateEndsNow
         expr: proofline_certificate_ends_seconds < 86400
