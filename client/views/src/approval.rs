@@ -32,6 +32,7 @@ const PAGE_SIZE: u32 = 1_000;
 pub struct Approval {
     #[serde(flatten)]
     request: Proto<v1::Approval>,
+    /// The call that an approval would allow.
     pub call: PendingCall,
     /// Whether an agent may still be waiting for the answer.
     live: bool,

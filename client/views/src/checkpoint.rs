@@ -15,10 +15,15 @@ use crate::{
 /// The newest checkpoint: verified, and compared with the stored one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct NewestCheckpoint {
+    /// The name of the log.
     pub origin: String,
+    /// The tree size of the checkpoint.
     pub size: Decimal,
+    /// The root hash, in hex.
     pub root: String,
+    /// The names of the cosigners.
     pub cosigners: Vec<String>,
+    /// How it relates to the checkpoint that was stored before.
     pub comparison: CheckpointComparison,
     /// The signed note.
     checkpoint: String,
@@ -34,8 +39,14 @@ pub struct NewestCheckpoint {
 pub enum CheckpointComparison {
     First,
     Same,
-    Grew { from: Decimal },
-    Older { held: Decimal },
+    Grew {
+        /// The size of the checkpoint that was stored before.
+        from: Decimal,
+    },
+    Older {
+        /// The size of the stored checkpoint, which is newer.
+        held: Decimal,
+    },
 }
 
 pub async fn newest(connection: &Connection) -> Result<WithBasis<NewestCheckpoint>> {
@@ -70,12 +81,16 @@ pub struct EndedLogs {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct EndedLogSummary {
+    /// The number of the log, from 0.
     pub log: u32,
     origin: String,
+    /// The size of its last checkpoint.
     pub size: Decimal,
+    /// The root hash of its last checkpoint, in hex.
     root: String,
     /// False if it ended after the loss of a majority.
     pub planned: bool,
+    /// The number of entries that were lost when it ended.
     lost_entries: Decimal,
     /// The lost entries in words, if there are any.
     #[serde(skip)]

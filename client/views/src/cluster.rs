@@ -133,8 +133,11 @@ pub fn row(node: &v1::NodeStatus) -> [String; 9] {
 pub struct CertificateExpiry {
     #[serde(skip)]
     seconds_left: u64,
+    /// A SPIFFE id, `peers' root` or `clients' root`.
     what: String,
+    /// `peer_tls` or `client_tls` if a node uses it, `kept` if it was uploaded to a node, or `root`.
     kind: String,
+    /// Whole days until it expires. 0 if it has expired, or expires within a day.
     days_left: u64,
 }
 

@@ -51,7 +51,9 @@ pub fn row(status: &v1::OutletStatus) -> [String; 7] {
 /// The recorded and the queued deliveries of an outlet, or of a containment.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct DeliveryList {
+    /// The deliveries that the log records.
     pub deliveries: Vec<Proto<v1::RecordedDelivery>>,
+    /// The deliveries that are still queued.
     pub pending: Vec<Proto<v1::PendingDelivery>>,
 }
 

@@ -37,9 +37,11 @@ pub struct ActionExplanation {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ExplanationLink {
+    /// The name of this step in the chain.
     link: &'static str,
     /// Null if the link is absent.
     pub index: Option<Decimal>,
+    /// What the entry says, in words. Null if the link is absent.
     pub detail: Option<String>,
     #[serde(skip)]
     pub name: LinkName,

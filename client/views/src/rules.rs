@@ -38,10 +38,13 @@ pub struct ActivatedRules {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Activation {
+    /// The entry that activated the rule set.
     pub activated_index: Decimal,
     /// RFC 3339.
     pub activated: String,
+    /// The digest of the rule set, in hex.
     pub digest: String,
+    /// The digest of the simulation report that the activation signed, in hex.
     pub simulation_digest: String,
     #[serde(skip)]
     pub summary: v1::RuleSetSummary,
@@ -85,6 +88,7 @@ pub struct RuleSummary {
     pub containment: &'static str,
     /// What happens when it cannot be evaluated.
     pub on_error: &'static str,
+    /// The severity of its findings, in lower case.
     pub severity: String,
     pub mode: RuleMode,
     /// OWASP's codes for the risks that it covers.
@@ -126,6 +130,7 @@ pub enum RuleDetail {
     Finding {
         id: String,
         description: &'static str,
+        /// Always null: the set has no rule with this id.
         source: (),
     },
 }

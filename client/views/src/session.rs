@@ -68,6 +68,7 @@ pub struct SessionList {
 pub struct SessionDetail {
     pub session: Session,
     pub entries: Vec<DecodedEntry>,
+    /// Which connectors monitored the session, and the gaps in which none did.
     pub watched: WatchReport,
     /// Entries that reject an event which came after the seal.
     rejected: Vec<Decimal>,

@@ -17,6 +17,7 @@ pub struct Divergence(BTreeMap<(String, String), u64>);
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(super) struct DivergentPair {
+    /// The names of the two nodes.
     nodes: [String; 2],
     /// A Raft index at which they differ.
     applied_log_index: Decimal,

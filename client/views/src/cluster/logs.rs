@@ -22,8 +22,10 @@ pub struct LogList {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct LogSummary {
+    /// The number of the log, from 0.
     pub number: u32,
     pub origin: String,
+    /// The log's public key, in the format of a trust policy.
     pub verifier_key: String,
     /// Null for the current log.
     pub ended: Option<LogEnd>,
@@ -33,10 +35,15 @@ pub struct LogSummary {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct LogEnd {
+    /// The number of entries in the log.
     pub entries: Decimal,
+    /// The reason given in the command that ended the log.
     pub reason: String,
+    /// The ids of the operators who signed that command.
     pub signed_by: Vec<String>,
+    /// Whether the log ended after the loss of a majority.
     after_loss: bool,
+    /// The number of entries that were lost. 0 after a planned end.
     lost_entries: Decimal,
     #[serde(skip)]
     pub loss: Option<v1::Loss>,

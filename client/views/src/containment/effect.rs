@@ -48,6 +48,7 @@ pub struct LastEvent {
 pub struct BlockedAction {
     /// The first outcome that reports it.
     pub index: Decimal,
+    /// The entry of the denied intent.
     pub intent_index: Decimal,
     pub tool: String,
     pub resource: String,
@@ -75,6 +76,7 @@ pub struct EffectEntry {
 pub struct EffectReport {
     #[serde(flatten)]
     pub effect: ContainmentEffect,
+    /// The entries that followed the containment.
     pub entries: Vec<EffectEntry>,
 }
 

@@ -82,8 +82,11 @@ impl JsonSchema for QueryResult {
 /// How far a verified result reaches.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct QuerySummary {
+    /// The number of entries in the result.
     entries: Decimal,
+    /// The number of pages that were verified.
     pages: Decimal,
+    /// The first entry index of the window.
     from_index: Decimal,
     /// Exclusive.
     to_index: Decimal,
@@ -99,19 +102,25 @@ pub struct QuerySummary {
 
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 struct StateCommitment {
+    /// The entry that holds the commitment.
     index: Decimal,
+    /// The log size that the commitment covers.
     size: Decimal,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 struct SegmentSummary {
+    /// The number of the log, from 0.
     log: u32,
     origin: String,
+    /// The first entry index of the window in this log.
     from_index: Decimal,
+    /// The end of the window in this log, exclusive.
     to_index: Decimal,
     entries: Decimal,
     /// Whether the log was served from tiles, without the collectors' signatures.
     unsigned: bool,
+    /// The number of entries lost when this log ended. 0 unless the window passes its end.
     lost_entries: Decimal,
 }
 
@@ -156,6 +165,7 @@ impl From<&LogSegment> for SegmentSummary {
 #[serde(untagged)]
 pub enum LineageLine {
     Page {
+        /// The number of the page, from 0.
         page: Decimal,
         nodes: Vec<GraphNode>,
         edges: Vec<GraphEdge>,
@@ -184,8 +194,10 @@ pub struct GraphEdge {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 struct GraphKey {
+    /// The kind of id: `session`, `agent`, `resource` and so on.
     kind: &'static str,
     tenant_id: String,
+    /// The id.
     value: String,
 }
 

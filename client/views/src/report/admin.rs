@@ -15,6 +15,7 @@ use crate::{
 /// A signed command that a node has acknowledged.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CommandResult {
+    /// The entry that records the command.
     pub index: Decimal,
     /// Whether the entry was verified against the trust policy.
     pub proven: bool,
@@ -29,12 +30,14 @@ pub struct CommandResult {
 /// A signed command in a file, on its way to the next signer.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct SignedCommandDocument {
+    /// The name of the log that the command is for.
     pub origin: String,
     /// The command in words.
     pub summary: String,
     pub command: Proto<v1::Command>,
     /// RFC 3339.
     pub expires: String,
+    /// The ids of the operators who have signed so far.
     pub signed_by: Vec<String>,
     /// The signed bytes in hex, from which every member above is derived.
     pub signed_command: String,
@@ -65,6 +68,7 @@ pub struct NewContainment {
     pub containment: Containment,
     /// Whether the command's entry was verified against the trust policy.
     pub proven: bool,
+    /// The size of the checkpoint that proves the command's entry. Null if `proven` is false.
     pub checkpoint_size: Option<Decimal>,
 }
 
@@ -72,6 +76,7 @@ pub struct NewContainment {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct KeyReport {
     pub file: String,
+    /// The public key, in hex.
     pub public_key: String,
 }
 
@@ -94,6 +99,7 @@ pub struct CaReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct GenesisReport {
     pub file: String,
+    /// The SHA-256 of the protobuf encoding of the genesis, in hex.
     pub sha256: String,
     pub genesis: Proto<v1::Genesis>,
 }
@@ -103,6 +109,7 @@ pub struct GenesisReport {
 pub struct JoinRequestReport {
     /// The request file.
     pub request: String,
+    /// The request in words.
     pub summary: String,
     pub fingerprint: String,
     /// The directory of the keys.
@@ -113,8 +120,16 @@ pub struct JoinRequestReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum JoinReport {
-    Client { origin: String, profile: String },
-    Node { origin: String, configuration: String },
+    Client {
+        origin: String,
+        /// The path of the client's profile.
+        profile: String,
+    },
+    Node {
+        origin: String,
+        /// The path of the node's configuration file.
+        configuration: String,
+    },
 }
 
 /// The result for each request for access.
@@ -126,21 +141,36 @@ pub struct AdmissionReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Admission {
-    Admitted { name: String, answer: String, fingerprint: String },
-    Pending { name: String, request: String, waits_for: &'static str },
+    Admitted {
+        name: String,
+        /// The path of the answer file for the requester.
+        answer: String,
+        fingerprint: String,
+    },
+    Pending {
+        name: String,
+        /// The path of the request file.
+        request: String,
+        /// Whom the request still waits for, in words.
+        waits_for: &'static str,
+    },
 }
 
 /// The voters after a change of membership.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct MembershipReport {
+    /// The Raft ids of the voting nodes.
     pub voters: Vec<Decimal>,
 }
 
 /// Whether the nodes and witnesses are ready for the next log.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct SuccessorReport {
+    /// The name of the next log.
     pub origin: String,
+    /// The public key of the next log, in hex.
     pub log_key: String,
+    /// The same key, in the format of a trust policy.
     pub verifier_key: String,
     pub ready: bool,
     pub voters: Vec<Readiness>,
@@ -157,14 +187,19 @@ pub struct Readiness {
 /// A trust policy that was derived from the log.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct PolicyReport {
+    /// The path of the new trust policy.
     pub file: String,
+    /// The size of the checkpoint that it was derived from.
     pub size: Decimal,
+    /// The root hash of that checkpoint, in hex.
     pub root: String,
+    /// The names of the cosigners in the new trust policy.
     pub nodes: Vec<String>,
     /// Cosigners of the current trust policy that the new one lacks.
     pub left_out: Vec<String>,
     /// The size up to which the current trust policy covers the log.
     pub vouched: Decimal,
+    /// The number of earlier sets of cosigners in the new trust policy.
     pub former_sets: Decimal,
     #[serde(flatten)]
     pub ended: EndedLogs,

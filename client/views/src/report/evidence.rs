@@ -11,6 +11,7 @@ use crate::{checkpoint::EndedLogs, json::Decimal, lineage::QuerySummary};
 /// The verification of evidence files. `proofline-verify` prints the same.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Verification {
+    /// 0 if every file is verified, 3 if proven wrong, 4 if undecided.
     exit_code: u8,
     files: Vec<FileVerification>,
 }
@@ -22,6 +23,7 @@ pub struct Verification {
 pub struct FileVerification {
     file: String,
     kind: Option<String>,
+    /// 0 if verified, 3 if proven wrong, 4 if undecided.
     exit_code: u8,
     /// `verified`, `proven_wrong` or `undecided`.
     integrity: String,
@@ -29,6 +31,7 @@ pub struct FileVerification {
     completeness: String,
     checks: Vec<CheckResult>,
     facts: Vec<VerifiedFact>,
+    /// What the file does not prove.
     not_proven: Vec<UnprovenClaim>,
     warnings: Vec<String>,
 }
@@ -83,6 +86,7 @@ pub enum HeldStatus {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ProofExport {
     pub file: String,
+    /// The size of the file.
     pub bytes: Decimal,
     /// The file with the entry, next to a receipt.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,6 +97,7 @@ pub struct ProofExport {
     #[schemars(with = "String")]
     pub checkpoint: Option<String>,
     pub report: FileVerification,
+    /// How the file's checkpoint relates to the stored one.
     pub held: HeldStatus,
 }
 
@@ -100,12 +105,14 @@ pub struct ProofExport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct EvidenceExport {
     pub file: String,
+    /// The size of the file.
     pub bytes: Decimal,
     /// The query in words.
     #[serde(rename = "asked")]
     pub query: String,
     pub summary: QuerySummary,
     pub report: FileVerification,
+    /// How the file's checkpoint relates to the stored one.
     pub held: HeldStatus,
     /// The entries that are evidence for the control. Null without a control.
     #[serde(rename = "speaking")]
@@ -120,8 +127,11 @@ pub struct ControlList {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ControlSummary {
+    /// The id that `proofline evidence export --control` takes.
     pub id: &'static str,
+    /// The regulation or standard that defines the control.
     pub source: &'static str,
+    /// The evidence that the ledger provides for it.
     pub shows: &'static str,
 }
 
@@ -130,9 +140,11 @@ pub struct ControlSummary {
 #[serde(untagged)]
 pub enum DecisionCheck {
     Compared {
+        /// The entry of the decision.
         index: Decimal,
         /// Always `verified`.
         integrity: &'static str,
+        /// The verdict that the entry records.
         verdict: &'static str,
         /// The rules that the entry names.
         recorded: BTreeSet<String>,
@@ -151,9 +163,13 @@ pub enum DecisionCheck {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ArchiveResult {
     pub directory: String,
+    /// The name of the newest log that this run archived.
     pub origin: String,
+    /// The sum of `fetched` and `kept`.
     pub entries: Decimal,
+    /// The root hash of that log's checkpoint, in hex.
     pub root: String,
+    /// The number of entries that this run added.
     pub fetched: Decimal,
     /// Entries that were there before.
     pub kept: Decimal,
@@ -164,12 +180,17 @@ pub struct ArchiveResult {
 /// The verification of an archive.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ArchiveVerification {
+    /// 0 if verified, 3 if a file contradicts the checkpoint, 4 if a file is missing or does not belong there.
     pub exit_code: u8,
+    /// The result in words. It begins with `VERIFIED`, `PROVEN WRONG` or `COULD NOT BE DECIDED`.
     pub verdict: String,
     /// The first file that is wrong.
     pub file: Option<String>,
+    /// The name of the first log that is not intact, or else of the last log.
     pub origin: String,
+    /// The number of entries that the checkpoints of all selected logs cover.
     pub entries: Decimal,
+    /// The root hash in the checkpoint of the log that `origin` names, in hex.
     pub root: String,
     #[serde(flatten)]
     pub ended: EndedLogs,
@@ -179,45 +200,67 @@ pub struct ArchiveVerification {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct BackupResult {
     pub directory: String,
+    /// The name of the newest log.
     pub origin: String,
+    /// The size of the checkpoint that the backup reaches.
     pub size: Decimal,
+    /// The root hash of that checkpoint, in hex.
     pub root: String,
+    /// The number of entries in all logs of the backup.
     pub entries: Decimal,
+    /// The number of entries that this run fetched.
     pub fetched: Decimal,
+    /// The bytes of signatures and facts that this run fetched.
     pub fetched_signature_bytes: Decimal,
+    /// The number of files in all logs of the backup.
     pub files: Decimal,
+    /// The total size of those files.
     pub bytes: Decimal,
+    /// The size of the files that this run wrote.
     pub written_bytes: Decimal,
+    /// The size of the older files that this run read again and found intact.
     pub reread_bytes: Decimal,
+    /// The files that were damaged or missing, relative to the directory.
     pub repaired: Vec<String>,
 }
 
 /// The verification of a backup.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct BackupVerification {
+    /// 0 if intact, 3 if a file is damaged, 4 if files are only missing.
     pub exit_code: u8,
+    /// The result in words. It begins with `VERIFIED`, `INTACT`, `DAMAGED` or `INCOMPLETE`.
     pub verdict: String,
     pub directory: String,
+    /// False if there was no trust policy, so the files were compared only with the backup's own checkpoints.
     pub compared_with_policy: bool,
     /// The number of intact logs.
     pub logs: Decimal,
+    /// The number of entries in the intact logs.
     pub entries: Decimal,
     pub files: Decimal,
+    /// The files that are damaged.
     pub damaged: Vec<String>,
+    /// The files that are missing.
     pub missing: Vec<String>,
 }
 
 /// The log, recomputed from its entries and compared with a verified checkpoint.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ReplayReport {
+    /// 0 if the replay matches the log, 3 if the log is proven wrong.
     pub exit_code: u8,
+    /// The number of entries that were read, in all logs.
     pub entries: Decimal,
     /// The root over the bytes that were read.
     pub read_root: String,
     /// The root that the state machine produced. Empty after a divergence.
     pub derived_root: String,
+    /// The digest of the state after the replay, in hex. Empty after a divergence.
     pub state_digest: String,
+    /// The verified checkpoint that the entries were compared with.
     pub checkpoint: CheckpointHead,
+    /// The first difference between the log and the replay, in words. Null if there is none.
     pub divergence: Option<String>,
     #[serde(flatten)]
     pub ended: EndedLogs,
@@ -226,12 +269,15 @@ pub struct ReplayReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CheckpointHead {
     pub size: Decimal,
+    /// The root hash, in hex.
     pub root: String,
 }
 
 /// Verified entries that were written into files.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct FileExport {
+    /// The number of entries that were written.
     pub written: Decimal,
+    /// The index of the next entry to export.
     pub next_index: Decimal,
 }

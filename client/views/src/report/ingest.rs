@@ -19,6 +19,7 @@ pub struct AppendResult {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct IndexedReceipt {
+    /// The entry that records the event, or its rejection.
     pub index: Decimal,
     pub receipt: Proto<v1::EventReceipt>,
 }
@@ -30,12 +31,17 @@ pub struct AppendCounts {
     pub appended: Decimal,
     /// Events that were in the log before.
     pub known: Decimal,
+    /// The number of events that the ledger rejected.
     pub rejected: Decimal,
+    /// The number of acknowledged batches, including `earlier_batches`.
     pub batches: Decimal,
     /// Batches that an earlier run had left in the journal.
     pub earlier_batches: Decimal,
+    /// The lowest entry index of those batches. Null if there are none.
     pub first_index: Option<Decimal>,
+    /// The highest entry index of those batches. Null if there are none.
     pub last_index: Option<Decimal>,
+    /// The number of appended events, by verdict.
     pub verdicts: BTreeMap<String, Decimal>,
     /// By rule.
     pub findings: BTreeMap<String, Decimal>,
@@ -51,9 +57,12 @@ pub struct ImportResult {
     #[serde(flatten)]
     #[schemars(with = "InputCounts")]
     pub input: Option<InputCounts>,
+    /// The number of payloads that the events commit to.
     pub committed_payloads: Decimal,
     pub summary: AppendCounts,
+    /// The parts of the input that gave no event.
     pub problems: Vec<ImportProblem>,
+    /// How long the import took.
     pub milliseconds: Decimal,
 }
 
@@ -74,7 +83,9 @@ pub enum InputCounts {
         events_without_agent: Decimal,
     },
     Ocsf {
+        /// The number of OCSF API activity records that gave events.
         activities: Decimal,
+        /// The number of records of other OCSF classes, which give no event.
         records_of_other_classes: Decimal,
         events_without_agent: Decimal,
     },
@@ -98,7 +109,9 @@ pub struct ProposalReport {
     pub go: bool,
     /// `allow`, `deny`, `require_approval`, `step_up` or `rejected`.
     pub verdict: &'static str,
+    /// The entry that records the intent, or its rejection.
     pub index: Decimal,
+    /// The id of the intent's event, in hex.
     pub event_id: String,
     pub receipt: Proto<v1::EventReceipt>,
     /// What `proofline event outcome` takes, if the action is allowed.
@@ -110,6 +123,7 @@ pub struct ProposalReport {
 /// An outcome that is in the log.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct OutcomeReport {
+    /// The permit of the action, as `proofline event propose` printed it.
     pub permit: String,
 }
 
@@ -127,10 +141,13 @@ pub struct PayloadUploads {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct PayloadUpload {
+    /// The entry that commits to the payload.
     pub index: Decimal,
+    /// The digest in that commitment, in hex.
     pub digest: String,
     /// The voters that have it on disk.
     pub voters_holding: u32,
+    /// The number of voting nodes.
     pub voters: u32,
 }
 
@@ -138,7 +155,22 @@ pub struct PayloadUpload {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum PayloadDownload {
-    Written { index: Decimal, bytes: Decimal },
-    Erased { index: Decimal, erased_by: Decimal },
-    NotHeld { index: Decimal, not_held: &'static str },
+    Written {
+        /// The entry that commits to the payload.
+        index: Decimal,
+        /// The size of the payload.
+        bytes: Decimal,
+    },
+    Erased {
+        /// The entry that commits to the payload.
+        index: Decimal,
+        /// The entry that erased the payload.
+        erased_by: Decimal,
+    },
+    NotHeld {
+        /// The entry that commits to the payload.
+        index: Decimal,
+        /// Why the ledger does not have the payload.
+        not_held: &'static str,
+    },
 }

@@ -10,15 +10,29 @@ use crate::rules::RuleSummary;
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum RuleCheck {
-    Valid { digest: String, engine: &'static str, rules: Vec<RuleSummary>, problems: [ProblemReport; 0], denies_everything: bool },
-    Invalid { problems: Vec<ProblemReport> },
+    Valid {
+        /// The digest of the rule set, in hex.
+        digest: String,
+        engine: &'static str,
+        rules: Vec<RuleSummary>,
+        problems: [ProblemReport; 0],
+        /// Whether the set denies even an ordinary event, for every action.
+        denies_everything: bool,
+    },
+    Invalid {
+        problems: Vec<ProblemReport>,
+    },
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ProblemReport {
+    /// Counted from 1. 0 if the problem concerns the whole set.
     line: usize,
+    /// Counted from 1.
     column: usize,
+    /// The id of the rule. Empty if it has none, or if parsing failed before it.
     rule: String,
+    /// What is wrong, in words.
     fault: String,
 }
 
@@ -45,6 +59,7 @@ pub struct RuleSchema {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct RuleTest {
     pub scenarios: Vec<ScenarioResult>,
+    /// The number of scenarios that failed.
     pub failed: usize,
 }
 

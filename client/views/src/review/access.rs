@@ -20,11 +20,17 @@ use crate::{
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct AuthorityReport {
     pub credentials: Vec<CredentialReport>,
+    /// The scopes of all its credentials.
     pub scopes: BTreeSet<String>,
+    /// The audiences of all its credentials.
     pub audiences: BTreeSet<String>,
+    /// The tools that its intents name, whether allowed or not.
     pub tools: BTreeSet<String>,
+    /// The systems of the resources that it named.
     pub systems: BTreeSet<String>,
+    /// The URIs of the resources that it named.
     pub resources: BTreeSet<String>,
+    /// The ids of the sessions that it spawned or handed work to.
     pub spawned: BTreeSet<String>,
     pub summary: QueryResult,
 }
@@ -32,14 +38,18 @@ pub struct AuthorityReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CredentialReport {
     pub credential_id: String,
+    /// The reported kind, as the name of a `CredentialKind` value.
     kind: &'static str,
+    /// The last audience that an event reported. Empty if none did.
     pub audience: String,
     pub scopes: BTreeSet<String>,
     /// 0 if no event names an expiry.
     pub not_after_unix_ns: Decimal,
-    /// An entry index, as are the two that follow.
+    /// The entry that issued it. Null if the session's entries in the window do not record that.
     pub issued: Option<Decimal>,
+    /// The first entry that used it. Null if none did.
     pub first_used: Option<Decimal>,
+    /// The last entry that used it. Null if none did.
     pub last_used: Option<Decimal>,
 }
 
@@ -73,14 +83,19 @@ pub async fn authority(session: &str, tenant: &str, window: &Window, connection:
 /// What the purposes of an agent's actions grant, compared with what it used.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct AccessReport {
+    /// The purposes that the agent acted under.
     pub purposes: Vec<PurposeUse>,
     /// Whether a purpose grants every tool.
     pub any_tool: bool,
     /// Whether a purpose grants every resource.
     pub any_resource: bool,
+    /// The tools of its allowed calls.
     pub tools_used: Vec<UsageReport>,
+    /// The resources that its allowed calls named.
     pub resources_used: Vec<UsageReport>,
+    /// What was granted to the agent and not used in the window.
     pub granted_not_used: UnusedGrants,
+    /// What the agent used although none of its purposes grants it.
     pub used_not_granted: UngrantedUses,
     pub summary: QueryResult,
     /// The inputs that one node reported without a proof.
@@ -90,28 +105,38 @@ pub struct AccessReport {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct PurposeUse {
     pub id: String,
+    /// Whether the purpose is in the registry. An undeclared purpose grants nothing.
     pub declared: bool,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UsageReport {
+    /// The name of the tool, or the URI of the resource.
     pub name: String,
+    /// The number of uses in allowed calls.
     pub times: Decimal,
+    /// The highest risk tier reported for the tool of those calls.
     pub risk: &'static str,
+    /// The last entry that used it.
     pub last_index: Decimal,
+    /// The commit time of that entry.
     pub last_unix_ns: Decimal,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnusedGrants {
     pub tools: BTreeSet<String>,
+    /// URIs, or URI prefixes that end in `*`.
     pub resources: BTreeSet<String>,
+    /// The ids of the credentials that were issued and that no event's attribution names.
     pub credentials: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UngrantedUses {
+    /// Tool names: the highest risk first, then the most recently used.
     pub tools: Vec<String>,
+    /// Resource URIs: the highest risk first, then the most recently used.
     pub resources: Vec<String>,
 }
 

@@ -18,13 +18,19 @@ use crate::{
 /// How many events can be attributed.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CoverageReport {
+    /// The number of events, without the rejected ones.
     pub events: Decimal,
     /// Events that name an initiator and an agent.
     pub attributed: Decimal,
+    /// Events that name a credential.
     pub with_credential: Decimal,
+    /// Events that name a purpose.
     pub with_purpose: Decimal,
+    /// Events with a delegation chain in which every hop is marked as verified.
     pub delegation_verified: Decimal,
+    /// Events with at least one delegation hop that is not marked as verified.
     pub delegation_asserted: Decimal,
+    /// Events that the ledger rejected.
     pub rejected: Decimal,
     /// Repeated reports of one call.
     pub reported_again: Decimal,
@@ -80,10 +86,13 @@ pub async fn coverage(tenant: Option<&str>, window: &Window, connection: &Connec
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CollectorReport {
     pub epochs: Vec<EpochReport>,
+    /// The number of heartbeats.
     pub heartbeats: Decimal,
     /// Events that heartbeats report as dropped.
     pub dropped: Decimal,
+    /// Times without an entry that are longer than the threshold.
     pub silences: Vec<Silence>,
+    /// Heartbeats whose event count differs from the log's.
     pub miscounted: Vec<Miscount>,
     /// Entries that record two different batches for one position.
     pub equivocations: Vec<Decimal>,
@@ -96,9 +105,13 @@ pub struct EpochReport {
     pub epoch: Decimal,
     /// The entry that opened it, if that is in the window.
     pub opened: Option<Decimal>,
+    /// The highest batch sequence number seen.
     pub batches: Decimal,
+    /// The number of recorded events.
     pub events: Decimal,
+    /// The number of rejected events.
     pub rejected: Decimal,
+    /// Whether the epoch ended with a closing batch.
     pub closed: bool,
     /// Sequence numbers of batches that the log lacks.
     pub missing: Vec<Decimal>,
@@ -107,18 +120,24 @@ pub struct EpochReport {
 /// A time without an entry, between two entries.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 pub struct Silence {
+    /// The last entry before the silence.
     pub before: Decimal,
+    /// The first entry after the silence.
     #[serde(rename = "behind")]
     pub after: Decimal,
+    /// The time between their commits, in nanoseconds.
     pub ns: Decimal,
 }
 
 /// A heartbeat that counts other events than the log has.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 pub struct Miscount {
+    /// The entry of the heartbeat.
     pub index: Decimal,
+    /// The number of events since the previous heartbeat, as the collector reported it.
     #[serde(rename = "said")]
     pub claimed: Decimal,
+    /// The number that the log has for the same interval, including rejected events.
     pub recorded: Decimal,
 }
 

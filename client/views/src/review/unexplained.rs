@@ -28,12 +28,16 @@ pub const INTENT_WINDOW_S: u64 = 300;
 pub struct UnexplainedAccesses {
     /// All accesses that targets reported in the window.
     pub reported: Decimal,
+    /// The number of those that no allowed intent explains.
     #[serde(rename = "unasked")]
     pub unexplained: Decimal,
+    /// The number of unexplained accesses that name an unregistered agent.
     pub of_unregistered_agents: Decimal,
+    /// `incomplete` if a query was incomplete, or if the ledger rejected an event of a target.
     pub completeness: Completeness,
     /// Those of unregistered agents first, then by time.
     pub accesses: Vec<UnexplainedAccess>,
+    /// One for each query: first those for the reports, then those for the intents.
     summaries: Vec<QueryResult>,
     /// The inputs that one node reported without a proof.
     pub not_proven: Vec<&'static str>,
@@ -44,15 +48,23 @@ pub struct UnexplainedAccesses {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnexplainedAccess {
+    /// The entry of the target's report.
     pub index: Decimal,
+    /// When it happened, by the target's clock.
     pub happened_unix_ns: Decimal,
+    /// Empty if the report names no agent.
     pub agent_id: String,
+    /// Whether the agent is registered. False if the report names no agent.
     registered: bool,
+    /// The subject on whose behalf the agent acted.
     pub subject: String,
     pub credential_id: String,
     pub session_id: String,
+    /// The URI of the resource.
     pub resource: String,
+    /// The kind of access, in lower case.
     pub verb: String,
+    /// How the access ended at the target, in lower case.
     pub status: String,
     /// A matching intent that the ledger did not allow.
     pub refused_intent: Option<RefusedIntent>,

@@ -17,13 +17,19 @@ use crate::{basis::WithBasis, connection::Connection, json::Document};
 pub struct SimulationReport {
     pub schema: String,
     pub origin: String,
+    /// The digest of the candidate rule set, in hex.
     pub rule_set_digest: String,
+    /// The first entry index of the window.
     pub from: String,
     /// Exclusive.
     pub to: String,
+    /// The size of the newest checkpoint at the time of the simulation.
     checkpoint_size: String,
+    /// The root hash of that checkpoint, in hex.
     checkpoint_root: String,
+    /// The number of events that were evaluated.
     pub events: String,
+    /// The comparison for each rule, by rule id.
     pub rules: BTreeMap<String, RuleReport>,
 }
 
@@ -31,8 +37,11 @@ pub struct SimulationReport {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RuleReport {
+    /// The number of events that the rule matches both in the log and in the candidate set.
     pub kept: String,
+    /// The number of events that it matches only in the candidate set.
     pub added: String,
+    /// The number of events that it matches only in the log.
     pub removed: String,
     /// The first entries that differ.
     pub examples: Vec<String>,

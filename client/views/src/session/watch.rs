@@ -11,15 +11,19 @@ use crate::{clock::now_ns, json::Decimal};
 /// Which connectors monitored a session, and the gaps in which none did.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct WatchReport {
+    /// The periods in which a connector monitored the session.
     pub by: Vec<WatchPeriod>,
+    /// The periods in which none did.
     pub gaps: Vec<WatchGap>,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct WatchPeriod {
     pub collector_id: String,
+    /// The name of the connector.
     pub connector: String,
     pub from_unix_ns: Decimal,
+    /// The time of the connector's latest report.
     pub to_unix_ns: Decimal,
     pub state: WatchStatus,
 }
