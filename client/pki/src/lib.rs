@@ -5,7 +5,7 @@
 //! never leave the machine that generated them.
 
 mod authority;
-mod ca;
+mod ca_commands;
 mod fingerprint;
 mod passphrase;
 mod request;
@@ -13,7 +13,7 @@ mod response;
 mod root_store;
 
 pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, write_private};
-pub use ca::{CaCommand, CaStep};
+pub use ca_commands::{CaCommand, CaStep};
 pub use fingerprint::Fingerprint;
 pub use passphrase::{new_passphrase, passphrase};
 pub use request::{Certificates, JoinRequest, KeyFiles, PublicKeys, RequestedIdentity, Role, SigningRole};

@@ -11,7 +11,7 @@ mod control;
 mod decisions;
 mod ended_logs;
 mod entry_stream;
-mod forward;
+mod forward_stream;
 mod ingest;
 mod lineage;
 mod log_router;
@@ -42,7 +42,7 @@ pub(crate) use self::{
     open_log::OpenLog,
     status::{log_not_here, request_timed_out},
 };
-pub use crate::context::{ForwardLimiter, NodeContext as Api, QueryLimiter, RecentReaderCache};
+pub use crate::context::{ForwardLimiter, NodeContext, QueryLimiter, RecentReaderCache};
 use crate::{
     api::access::{AccessError, Caller, Rpc, TenantScope, check_role},
     net::tls,
@@ -55,7 +55,7 @@ const PAYLOAD_MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// Longest message between nodes: one append, which the Raft log's reader limits, and its frame.
 const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-impl Api {
+impl NodeContext {
     /// Makes the public services.
     pub(crate) fn public(&self) -> tonic::service::Routes {
         LogRouter::Node(std::sync::Arc::new(self.clone()))

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 use crate::{
     api::{
         access::{Caller, Rpc, TenantScope},
-        grpc::{Api, LogRouter, OpenLog, PURPOSE},
+        grpc::{LogRouter, NodeContext, OpenLog, PURPOSE},
     },
     outlets,
     storage::{archive::number_path, state::StateDb},
@@ -89,18 +89,18 @@ impl TileReadState {
 
 #[derive(Clone)]
 struct TileService {
-    api: Api,
+    api: NodeContext,
     shared: TileReadState,
 }
 
-impl FromRef<TileService> for Api {
+impl FromRef<TileService> for NodeContext {
     fn from_ref(tiles: &TileService) -> Self {
         tiles.api.clone()
     }
 }
 
 /// Builds the routes of the tile listener. `Option<Caller>` comes from the listener, and is `None` without a client certificate.
-pub fn routes(api: Api) -> Router {
+pub fn routes(api: NodeContext) -> Router {
     let shared = TileReadState::new(READS_MAX);
     let logs = log_routes(LogRouter::Node(Arc::new(api.clone())), shared.clone());
     Router::new()
@@ -141,12 +141,12 @@ impl TilePathParams {
     }
 }
 
-async fn metrics(State(api): State<Api>) -> Response {
+async fn metrics(State(api): State<NodeContext>) -> Response {
     ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], crate::api::gauges::scrape(&api))
         .into_response()
 }
 
-async fn transmitter(State(api): State<Api>) -> Response {
+async fn transmitter(State(api): State<NodeContext>) -> Response {
     match outlets::transmitter(&api.outlets) {
         Some(text) => ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, MINUTES)], text).into_response(),
         None => (StatusCode::NOT_FOUND, "the configuration of this node has no issuer\n").into_response(),
@@ -175,7 +175,7 @@ async fn key_set(State(tiles): State<TileService>) -> Response {
     }
 }
 
-async fn ready(State(api): State<Api>) -> Response {
+async fn ready(State(api): State<NodeContext>) -> Response {
     match api.readiness() {
         Ok(()) => (StatusCode::OK, "ready\n").into_response(),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),

@@ -14,7 +14,7 @@ use tonic::{Status, service::Routes, transport::Server};
 
 use self::{deadline::enforce_deadline, open_http::HttpLimits, partial_messages::PartialMessageLimiter};
 use crate::{
-    api::grpc::Api,
+    api::grpc::NodeContext,
     error::NodeError,
     net::{
         open_files,
@@ -59,7 +59,7 @@ const TILE_LIMITS: HttpLimits = HttpLimits {
 pub fn serve_clients(
     socket: TcpListener,
     security: Security,
-    api: Api,
+    api: NodeContext,
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
@@ -108,7 +108,7 @@ pub(crate) fn serve_public(
 }
 
 /// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve.
-async fn report_health(health: tonic_health::server::HealthReporter, api: Api, shutdown: CancellationToken) {
+async fn report_health(health: tonic_health::server::HealthReporter, api: NodeContext, shutdown: CancellationToken) {
     use tonic_health::ServingStatus::{NotServing, Serving};
     let (mut leadership, mut clock, mut progress) = (api.leadership.clone(), api.clock.clone(), api.progress.clone());
     for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Logs"] {
@@ -143,7 +143,7 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: Api, s
 pub fn serve_peers(
     socket: TcpListener,
     security: Security,
-    api: &Api,
+    api: &NodeContext,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
     let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;

@@ -9,8 +9,8 @@
 //! This module does no authorization, and checks no revocation lists; certificates are meant to be short-lived.
 
 mod connection;
+mod connection_limiter;
 mod credentials;
-mod limiter;
 mod listener;
 mod spiffe;
 mod transport;
@@ -19,8 +19,8 @@ mod verifier;
 pub(crate) use self::credentials::{CertificateUsage, certificates};
 pub use self::{
     connection::{Caller, Channel, Connection},
+    connection_limiter::ConnectionLimiter,
     credentials::{Credentials, CredentialsError, TlsFiles},
-    limiter::ConnectionLimiter,
     listener::{ListenError, Security, incoming},
     spiffe::{SpiffeError, SpiffeId},
     transport::{AddressError, Transport},

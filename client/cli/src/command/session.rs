@@ -1,7 +1,7 @@
 //! `proofline session`
 
 pub(crate) mod blast_radius;
-pub(super) mod newest;
+pub(super) mod filter;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -44,7 +44,7 @@ pub(crate) enum SessionCommand {
         #[arg(long, value_name = "N")]
         log: Option<u32>,
         #[command(flatten)]
-        selection: newest::SessionFilterArguments,
+        selection: filter::SessionFilterArguments,
     },
     /// Show every entry of a session
     #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]

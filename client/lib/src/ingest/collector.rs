@@ -309,7 +309,7 @@ impl Collector {
         appended.extend(self.ready().await?);
         for batch in batches {
             self.sign(batch).await?;
-            appended.receipts.extend(self.pump(WINDOW).await?);
+            appended.receipts.extend(self.send_with_retry(WINDOW).await?);
         }
         Ok(appended)
     }
@@ -328,7 +328,7 @@ impl Collector {
         }
         let Some(others) = self.waiting().checked_sub(1).filter(|_| self.is_under_way()) else { return std::future::pending().await };
         // Only one receipt: there must be no await between recording it and returning it.
-        let receipts = self.pump(others).await?;
+        let receipts = self.send_with_retry(others).await?;
         Ok(self.mark_reported(AppendReport { receipts, ..AppendReport::default() }))
     }
 
@@ -347,7 +347,7 @@ impl Collector {
         }
         let mut appended = self.ready().await?;
         if self.pipeline.is_some() {
-            appended.receipts.extend(self.pump(0).await?);
+            appended.receipts.extend(self.send_with_retry(0).await?);
             appended.receipts.extend(self.catch_up().await?);
         }
         Ok(appended)

@@ -68,7 +68,10 @@ impl HelpPages {
                 rows.entry((name, program)).or_insert_with(Vec::new).push(row);
             }
         }
-        Ok(markdown::table(["variable", "program", "flag", "meaning"], rows.into_values().filter_map(|uses| uses.into_iter().min_by_key(|[.., meaning]| meaning.len()))))
+        Ok(markdown::table(
+            ["variable", "program", "flag", "meaning"],
+            rows.into_values().filter_map(|uses| uses.into_iter().min_by_key(|[.., meaning]| meaning.len())),
+        ))
     }
 }
 

@@ -15,7 +15,7 @@ use proofline_proto::{
 use tonic::{Request, Status};
 
 use super::{
-    Api, LogRouter, OpenLog, caller,
+    LogRouter, NodeContext, OpenLog, caller,
     status::{has_reason, malformed, not_recorded},
 };
 use crate::{api::access::Caller, net::status::RETRY_DELAY};
@@ -72,7 +72,7 @@ impl OpenLog {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Validates the purpose and builds an access record, without the query.
     pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
         check_purpose(purpose)?;

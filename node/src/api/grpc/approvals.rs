@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     status::{malformed, retryable_status, shutting_down, unknown},
 };
 use crate::{
@@ -25,7 +25,7 @@ const INTENTS_MAX: usize = 64;
 /// Shorter than the server's request timeout.
 const WAIT_MAX: Duration = Duration::from_secs(25);
 
-impl Api {
+impl NodeContext {
     pub(super) async fn approvals_of(&self, caller: &Caller, request: AwaitApprovalsRequest) -> Result<AwaitApprovalsResponse, Status> {
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         self.check_begun()?;

@@ -6,13 +6,13 @@ use proofline_proto::{
 };
 use tonic::Status;
 
-use super::{Api, status::malformed};
+use super::{NodeContext, status::malformed};
 use crate::{api::access::Caller, net::certificates::KEY_HASH_BYTES};
 
 /// Certificates or keys in one request.
 const PER_REQUEST_MAX: usize = 256;
 
-impl Api {
+impl NodeContext {
     pub(super) async fn keep_certificates(
         &self,
         caller: &Caller,

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     open_log::page,
     status::{beyond_log, malformed, no_leader, retryable_status},
 };
@@ -41,7 +41,7 @@ const SUBJECTS_MAX: usize = 1_000;
 
 pub(super) type ContainmentStream = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
-impl Api {
+impl NodeContext {
     pub(super) async fn containments(&self, caller: &Caller, request: ListContainmentsRequest) -> Result<ListContainmentsResponse, Status> {
         self.check_role(caller, Rpc::ListContainments, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?.min(PAGE_MAX);
@@ -78,7 +78,7 @@ impl Api {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Fails if this node has no leader. An empty response promises that nothing was missed, which a partitioned node cannot know.
     pub(super) fn check_current(&self) -> Result<(), Status> {
         let leads_or_follows = matches!(*self.leadership.borrow(), Leadership::Here | Leadership::Other(_));
@@ -103,7 +103,7 @@ fn shutting_down() -> Status {
 
 /// Streams changes in log order. All changes below `next` were sent.
 struct ContainmentWatcher {
-    api: Api,
+    api: NodeContext,
     caller: Caller,
     tenant: String,
     next: u64,

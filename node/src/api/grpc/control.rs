@@ -17,14 +17,14 @@ use proofline_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller, containment::ContainmentStream, open_log::page};
+use super::{NodeContext, caller, containment::ContainmentStream, open_log::page};
 use crate::{
     api::access::{Rpc, TenantScope},
     storage::state::StateDb,
 };
 
 #[tonic::async_trait]
-impl Control for Api {
+impl Control for NodeContext {
     type WatchContainmentStream = ContainmentStream;
 
     async fn submit_command(&self, request: Request<SubmitCommandRequest>) -> Result<Response<SubmitCommandResponse>, Status> {

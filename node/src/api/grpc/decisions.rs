@@ -17,7 +17,7 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::{
-    Api, OpenLog,
+    NodeContext, OpenLog,
     open_log::{CheckpointView, fault, page, tenant},
     status::unknown,
 };
@@ -44,7 +44,7 @@ impl OpenLog {
     }
 }
 
-impl Api {
+impl NodeContext {
     pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
         // They judge the events of every tenant.
         self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;

@@ -11,13 +11,13 @@ use proofline_proto::{
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     open_log::{blocking, fault},
     status::{log_ended, log_not_here, refusal_status, refused, retryable_status},
 };
 use crate::storage::state::{EndedLog, StateDb};
 
-impl Api {
+impl NodeContext {
     pub(super) async fn ended_log(&self, log: u32) -> Result<Arc<EndedLog>, Status> {
         let store = self.state.clone();
         let unread = move |error| retryable_status(Reason::LogNotHere, format!("this node cannot read log {log}: {error}"));

@@ -16,7 +16,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Api, caller,
+    NodeContext, caller,
     status::{fault_status, malformed},
     submit::{Route, SubmitResult},
 };
@@ -25,7 +25,7 @@ use crate::api::access::{Caller, check_collector};
 type ReceiptStream = std::pin::Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Ingest for Api {
+impl Ingest for NodeContext {
     type AppendStreamStream = ReceiptStream;
 
     async fn open_lane(&self, request: Request<OpenLaneRequest>) -> Result<Response<OpenLaneResponse>, Status> {
@@ -118,7 +118,7 @@ fn proposed(receipt: AppendResponse) -> Result<ProposeResponse, Status> {
     })
 }
 
-impl Api {
+impl NodeContext {
     async fn counted(&self, batch: item::Item) -> Result<AppendResponse, Status> {
         let arrived = Instant::now();
         let settled = self.submit(batch).await;

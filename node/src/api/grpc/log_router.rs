@@ -5,14 +5,14 @@ use std::sync::Arc;
 use proofline_proto::v1;
 use tonic::{Status, service::Routes};
 
-use super::{Api, ArchivedLogServer, CLIENT_MESSAGE_BYTES_MAX};
+use super::{ArchivedLogServer, CLIENT_MESSAGE_BYTES_MAX, NodeContext};
 use crate::context::QueryLimiter;
 
 /// Routes reads to the logs that this process serves.
 #[derive(Clone)]
 pub(crate) enum LogRouter {
     /// A member of the cluster: the newest log, and the ended ones that it keeps.
-    Node(Arc<Api>),
+    Node(Arc<NodeContext>),
     /// A server of one ended log.
     Archive(Arc<ArchivedLogServer>),
 }
@@ -25,7 +25,7 @@ impl LogRouter {
             .add_service(v1::logs_server::LogsServer::new(self))
     }
 
-    pub(super) fn node(&self) -> Result<&Api, Status> {
+    pub(super) fn node(&self) -> Result<&NodeContext, Status> {
         match self {
             Self::Node(api) => Ok(api),
             Self::Archive(_) => Err(Status::unimplemented("this server only reads an ended log: ask a node")),

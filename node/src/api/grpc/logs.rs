@@ -14,7 +14,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, LogRouter,
+    LogRouter, NodeContext,
     access_log::reader,
     caller,
     open_log::{blocking, fault, page},
@@ -124,7 +124,7 @@ impl Logs for LogRouter {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Prepares every member for a successor with this key, or with a new one, and checks that the witnesses know it.
     async fn prepare_successor(&self, public_key: Vec<u8>) -> Result<PrepareSuccessorResponse, Status> {
         let in_force = self.progress.borrow().apply_version;

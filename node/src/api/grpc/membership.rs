@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     repair_survey::RepairSurvey,
     status::{deadline_exceeded, no_leader, refused, retryable_status},
     submit::Route,
@@ -64,7 +64,7 @@ enum RemovalMode {
     Leave,
 }
 
-impl Api {
+impl NodeContext {
     /// Fetches every member's status. An unreachable member is listed with the error.
     pub(super) async fn cluster(&self) -> ClusterStatusResponse {
         let members = self.peers.members();

@@ -7,7 +7,7 @@ use proofline_proto::{Reason, logs, v1};
 use tonic::{Request, Status};
 
 use super::{
-    Api, LogRouter, caller,
+    LogRouter, NodeContext, caller,
     status::{beyond, fault_status, log_ended, log_not_here, malformed, retryable_status},
     submitter::named_tenant,
 };
@@ -44,7 +44,7 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T,
 
 impl OpenLog {
     /// Returns the node, if the log was still growing when the call came.
-    pub(super) fn live(&self) -> Option<&Api> {
+    pub(super) fn live(&self) -> Option<&NodeContext> {
         self.router.node().ok().filter(|_| self.ended.is_none())
     }
 
@@ -114,7 +114,7 @@ impl OpenLog {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Runs `read` on a blocking thread over what is applied: for listings, which may walk far.
     pub(super) async fn read_applied<T, F>(&self, read: F) -> Result<T, Status>
     where

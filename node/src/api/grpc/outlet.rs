@@ -15,7 +15,7 @@ use proofline_proto::{
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     open_log::{names_rejected, page, tenant},
     status::unknown,
 };
@@ -28,7 +28,7 @@ const PENDING_MAX: usize = 100;
 /// Entries on a page: each may have 64 KiB.
 const AFTER_MAX: usize = 50;
 
-impl Api {
+impl NodeContext {
     pub(super) async fn outlets_of(&self, caller: &Caller, request: ListOutletsRequest) -> Result<ListOutletsResponse, Status> {
         self.check_role(caller, Rpc::ListOutlets, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;

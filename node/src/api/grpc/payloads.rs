@@ -22,7 +22,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::status::has_reason;
 use super::{
-    Api, caller,
+    NodeContext, caller,
     open_log::tenant,
     status::{beyond_log, busy, erased, exhausted, malformed, refusal_status, refused, retryable_status, unknown, vault_status},
 };
@@ -43,7 +43,7 @@ const LISTED_MAX: u32 = 1_000;
 const HOLDS_MAX: usize = 1_000;
 
 #[tonic::async_trait]
-impl Payloads for Api {
+impl Payloads for NodeContext {
     async fn put_payload(&self, request: Request<PutPayloadRequest>) -> Result<Response<PutPayloadResponse>, Status> {
         let caller = caller(&request)?;
         self.upload_payload(&caller, request.into_inner()).await.map(Response::new)
@@ -74,7 +74,7 @@ enum ReplicationOutcome {
     Failed(Status),
 }
 
-impl Api {
+impl NodeContext {
     /// Stores an uploaded payload on this node and replicates it. Succeeds once a majority of the voters has it.
     async fn upload_payload(&self, caller: &Caller, request: PutPayloadRequest) -> Result<PutPayloadResponse, Status> {
         self.check_begun()?;
@@ -338,7 +338,7 @@ impl Api {
 }
 
 /// Handlers for requests from other nodes.
-impl Api {
+impl NodeContext {
     pub(super) async fn store_payload_here(&self, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
         let HeldPayload { place, salt, content, entry } = payload;
         let PayloadPlace { index, digest } = place.unwrap_or_default();

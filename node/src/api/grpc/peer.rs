@@ -22,7 +22,7 @@ use proofline_proto::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Api,
+    NodeContext,
     status::{denied, refused, retryable_status},
 };
 use crate::{
@@ -47,10 +47,10 @@ const WRONG_DIRECTORY_TIMEOUT: Duration = Duration::from_secs(3);
 /// - Raft RPCs from non-members are accepted while no member leads: all the members that this node knows may have been replaced while it
 ///   was down, and it could not learn of that otherwise. Raft checks by terms what the cluster decided meanwhile.
 #[derive(Clone)]
-pub struct PeerService(Api);
+pub struct PeerService(NodeContext);
 
 impl PeerService {
-    pub(super) fn new(api: Api) -> Self {
+    pub(super) fn new(api: NodeContext) -> Self {
         Self(api)
     }
 
@@ -282,7 +282,7 @@ fn cosign_status(error: &CosignError) -> Status {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Returns this node's status. Every other node polls it once a second, so it reads one row, off the async threads.
     pub(super) async fn own_status(&self) -> Result<NodeStatus, Status> {
         let node_id = self.peers.node_id();

@@ -12,7 +12,7 @@ use proofline_proto::{Reason, v1::PayloadProgress};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Api, status::refused};
+use super::{NodeContext, status::refused};
 
 /// Timeout for a member's repair progress.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ impl RepairSurvey {
     }
 }
 
-impl Api {
+impl NodeContext {
     /// Waits until the members' payloads are where a change needs them.
     ///
     /// # Errors

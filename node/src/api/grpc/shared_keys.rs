@@ -7,13 +7,13 @@ use proofline_proto::{
 };
 use tonic::Status;
 
-use super::{Api, status::denied};
+use super::{NodeContext, status::denied};
 use crate::{
     raft::clock_guard::unix_ns,
     storage::shared_keys::{self, KeyRequestError},
 };
 
-impl Api {
+impl NodeContext {
     /// Returns the keys to a node whose key is registered: in the state, or in the genesis file while there is no state.
     pub(super) async fn share_keys(&self, request: GetSharedKeysRequest) -> Result<GetSharedKeysResponse, Status> {
         let registered = if self.has_begun() { self.read_applied(cosigners).await? } else { self.founders.to_vec() };

@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
 use super::{
-    Api,
+    NodeContext,
     status::{contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry, retry_stale_signature_check},
 };
 use crate::raft::{
@@ -46,7 +46,7 @@ pub(super) enum Route {
 /// The outcome of a submission and its Raft log index, or the error.
 pub(super) type SubmitResult = Result<ProposeResponse, Status>;
 
-impl Api {
+impl NodeContext {
     /// Submits one item and waits until this node has applied it.
     pub(super) async fn submit(&self, item: item::Item) -> SubmitResult {
         match self.route().await? {

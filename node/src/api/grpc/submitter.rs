@@ -5,13 +5,13 @@ use proofline_proto::v1::{Command, SignedCommand, command::Action};
 use prost::Message as _;
 use tonic::Status;
 
-use super::Api;
+use super::NodeContext;
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
     storage::state::StateDb,
 };
 
-impl Api {
+impl NodeContext {
     /// The caller's role only permits submitting. The keys that signed the command determine what it may do.
     pub(super) async fn check_submitter(&self, caller: &Caller, command: &SignedCommand) -> Result<(), Status> {
         let action = action(command);

@@ -7,9 +7,9 @@ use proofline_proto::{
 use prost::Message as _;
 use tonic::Status;
 
-use super::{Api, status::refused};
+use super::{NodeContext, status::refused};
 
-impl Api {
+impl NodeContext {
     /// Refuses a command that raises the apply version beyond what a member knows: that member would keep applying the old rules, and
     /// diverge.
     pub(super) async fn check_raise(&self, command: &v1::SignedCommand) -> Result<(), Status> {

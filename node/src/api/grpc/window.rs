@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::{
-    Api,
+    NodeContext,
     lineage::lineage_status,
     status::{no_leader, not_recorded, retryable_status, shutting_down},
     submit::Route,
@@ -19,7 +19,7 @@ use crate::api::access::Caller;
 /// How long a query waits before the client should retry on another node, which may be ahead. Shorter than a client's timeout per attempt.
 const COVERAGE_TIMEOUT: Duration = Duration::from_secs(4);
 
-impl Api {
+impl NodeContext {
     /// Waits until a published state commitment covers the query's window.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
-use super::{SpiffeId, limiter::ConnectionSlot};
+use super::{SpiffeId, connection_limiter::ConnectionSlot};
 
 /// The remote end of a connection. Every request on the connection carries it in its extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]

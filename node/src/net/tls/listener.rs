@@ -11,7 +11,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
     Connection, Credentials,
-    limiter::{ConnectionLimiter, ConnectionSlot},
+    connection_limiter::{ConnectionLimiter, ConnectionSlot},
 };
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -28,7 +28,7 @@ pub(super) struct Pipeline {
 impl Collector {
     /// Sends all signed batches, and reads receipts until at most `max_pending` are pending. Batches of a broken stream are retried on the
     /// next one, in order, byte for byte.
-    pub(super) async fn pump(&mut self, max_pending: usize) -> Result<Vec<v1::AppendResponse>, AppendError> {
+    pub(super) async fn send_with_retry(&mut self, max_pending: usize) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
         let mut attempts = self.client.attempts();
         loop {
