@@ -53,7 +53,8 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     };
     let process = relay.start(&Binaries::beside_current()?).await?.id();
     fs::write(plan.root.join(RELAY_PROCESS), process.to_string())?;
-    print_line!("{} nodes are ready. Logs: {}/node-*.log", plan.nodes.len(), plan.root.display());
+    let nodes = if plan.nodes.len() == 1 { "node is" } else { "nodes are" };
+    print_line!("{} {nodes} ready. Logs: {}/node-*.log", plan.nodes.len(), plan.root.display());
     for node in &plan.nodes {
         print_line!("  {}  clients {}  tiles and metrics {}", node.name, node.client, node.tiles);
     }

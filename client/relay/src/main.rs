@@ -24,14 +24,14 @@ enum Command {
     /// Serve until SIGTERM
     #[command(after_help = "Example:\n  proofline-relay run --config /etc/proofline/relay.toml")]
     Run {
-        /// Configuration file, see docs/guides/connect-an-agent.md
+        /// Configuration file, see docs/reference/configuration.md#relay
         #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
         config: PathBuf,
     },
     /// Check the configuration
     #[command(after_help = "Example:\n  proofline-relay check --config relay.toml")]
     Check {
-        /// Configuration file, see docs/guides/connect-an-agent.md
+        /// Configuration file, see docs/reference/configuration.md#relay
         #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
         config: PathBuf,
     },
@@ -41,7 +41,7 @@ enum Command {
     /// first: afterwards this directory is the current one. The ledger must be reachable.
     #[command(after_help = "Example:\n  sudo -u proofline-relay proofline-relay recover --config /etc/proofline-relay/relay.toml")]
     Recover {
-        /// Configuration file, see docs/guides/connect-an-agent.md
+        /// Configuration file, see docs/reference/configuration.md#relay
         #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
         config: PathBuf,
     },
@@ -91,7 +91,8 @@ async fn serve(config: &Path) -> Result<()> {
 
 fn check(config: &Path) -> Result<()> {
     let config = Config::load(config)?;
-    println!("{} tenants, {} callers, listening at {}", config.tenants.len(), config.callers.len(), config.listen.http);
+    let count = |number: usize, noun: &str| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
+    println!("{}, {}, listening at {}", count(config.tenants.len(), "tenant"), count(config.callers.len(), "caller"), config.listen.http);
     Ok(())
 }
 

@@ -73,7 +73,7 @@ impl RelayLane {
         Ok(())
     }
 
-    /// Injects a fault, brings the relay back as docs/guides/connect-an-agent.md says, and returns what was seen.
+    /// Injects a fault, brings the relay back as docs/operating/run-a-relay.md says, and returns what was seen.
     ///
     /// # Errors
     /// When the harness could not do its part, or the relay did not: that is in `failures`, too.
