@@ -32,7 +32,7 @@ impl Collector {
         let mut receipts = Vec::new();
         let mut attempts = self.client.attempts();
         loop {
-            let fault = match self.pump_once(max_pending, &mut receipts, &mut attempts).await {
+            let fault = match self.send_once(max_pending, &mut receipts, &mut attempts).await {
                 Ok(Ok(())) => return Ok(receipts),
                 Ok(Err(fault)) => fault,
                 Err(error) if self.is_log_ended_error(&error) => break,
@@ -54,7 +54,7 @@ impl Collector {
     }
 
     /// Uses the stream until it breaks or enough receipts have arrived. Each receipt resets the retry timeout.
-    async fn pump_once(
+    async fn send_once(
         &mut self,
         max_pending: usize,
         receipts: &mut Vec<v1::AppendResponse>,
