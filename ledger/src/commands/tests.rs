@@ -23,9 +23,10 @@ const NAMING: [(&str, Dimension); 6] = [
 ];
 
 /// Commands whose CLI name is irregular. The regular form of `revoke_agent` is `agent revoke`.
-const CALLED: [(&str, &str); 6] = [
-    ("confirm_recovery", "log confirm"),
-    ("release", "containment release"),
+const CALLED: [(&str, &str); 7] = [
+    ("confirm_recovery", "logs confirm"),
+    ("end_log", "logs end"),
+    ("release", "contain release"),
     ("change_agent_state", "agent state"),
     ("resolve_approval", "approval grant"),
     ("erase_subject", "payload erase"),
@@ -103,7 +104,8 @@ fn the_verifier_and_the_formats_ask_for_the_same_signers() {
 fn the_page_on_roles_says_who_signs() {
     let rows = signers_in("operating/grant-access.md", "\n## Commands and signers\n");
     // It also depends on the agent's state, which the command table does not know.
-    let row = |called: &str| rows.iter().find(|(names, ..)| !names.contains(", when ") && names.contains(&format!("`{called}`")));
+    let names_it = |names: &str, called: &str| names.contains(&format!("`{called}`")) || names.contains(&format!(" {called}`"));
+    let row = |called: &str| rows.iter().find(|(names, ..)| !names.contains(", when ") && names_it(names, called));
     for Sample { field, action, .. } in every_command() {
         let own = field.name().split_once('_').map_or_else(|| field.name().to_owned(), |(verb, noun)| format!("{noun} {verb}"));
         let called = CALLED.iter().find(|(name, _)| *name == field.name()).map_or(own, |(_, called)| (*called).to_owned());

@@ -220,10 +220,10 @@ async fn people_see_why_an_answer_is_short(world: &World, gateway: &mut Collecto
     let tail = run(world, "admin", &["tail", "--once", "--from", "0", "--verdict", "deny"]);
     let denials = String::from_utf8_lossy(&tail.stdout).into_owned();
     assert!(denials.lines().count() == 1 && denials.contains("DENY"), "{}", told(&tail));
-    expect(&ask(&["session", "show", "s-2"]), 0, "A containment was in force");
+    expect(&ask(&["session", "show", "s-2"]), 0, "A containment was active");
     let found = ask(&["lineage", "--session", "s-2", "--depth", "0", "--verdict", "deny"]);
     expect(&found, 0, "shown: 1 of the ");
-    expect(&found, 0, "A containment was in force");
+    expect(&found, 0, "A containment was active");
     let said = told(&found);
     let lines: Vec<Vec<&str>> = said.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines[0], ["ENTRY", "HAPPENED", "AGENT", "FOR", "ACTION", "VERDICT"]);

@@ -188,7 +188,7 @@ async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
     let row = |session: &String| list.split("<tr>").find(|row| row.contains(&format!(">{session}<"))).unwrap();
     let by_console: BTreeMap<_, _> = agents.keys().map(|session| (session.clone(), row(session).contains(">contained<"))).collect();
     assert_eq!(by_console, by_ledger, "the console");
-    assert!(console.page(&format!("/session?id={indirect}")).await.contains("Stopped, but not proven"));
+    assert!(console.page(&format!("/session?id={indirect}")).await.contains("Stopped (unverified)"));
     assert!(console.page(&format!("/session?id={free}")).await.contains("Not stopped."));
 
     go_offline(&mut relayed).await;

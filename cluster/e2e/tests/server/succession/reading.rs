@@ -117,7 +117,12 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
     audit(&world, "entry 9999", FAILED, "is in no log");
     // The change is remembered with the profile, but a policy file by itself does not follow.
     audit(&world, "verify 1000000000001.tlog-proof", DONE, "");
-    audit(&world, &format!("verify 1000000000001.tlog-proof --policy {}", world.plan().policy().display()), UNDECIDED, "node policy");
+    audit(
+        &world,
+        &format!("verify 1000000000001.tlog-proof --policy {}", world.plan().policy().display()),
+        UNDECIDED,
+        "cluster trust-policy",
+    );
 
     assert_eq!(audit(&world, "tail --once --from 0 --session s --output json", DONE, "").lines().count(), 2);
     audit(&world, "session show s TENANT --output json", DONE, "\"entries\": \"2\"");
