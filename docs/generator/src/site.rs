@@ -10,7 +10,7 @@ use crate::{
     repository::Repository,
 };
 
-/// Writes `book.toml` and `src/` into a directory, replacing an earlier `src/`.
+/// Writes mdBook's settings and `src/` into a directory, replacing an earlier `src/`.
 pub(crate) fn stage(repository: &Repository, directory: &Path) -> Result<()> {
     let sources = directory.join("src");
     if sources.exists() {
@@ -31,5 +31,5 @@ pub(crate) fn stage(repository: &Repository, directory: &Path) -> Result<()> {
         fs::copy(&file, copy).with_context(|| format!("cannot copy {file}"))?;
     }
     fs::write(sources.join("SUMMARY.md"), summary)?;
-    Ok(fs::write(directory.join("book.toml"), repository.text("docs/book.toml")?)?)
+    ["book.toml", "book.css"].iter().try_for_each(|name| Ok(fs::write(directory.join(name), repository.text(&format!("docs/{name}"))?)?))
 }
