@@ -119,7 +119,7 @@ impl NodeLane<'_> {
     /// # Errors
     /// When the harness itself failed, so that the fault's effect is unknown.
     pub async fn inject(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
-        let Some(first) = targets.first().copied() else { return Ok(FaultOutcome::skipped("nobody leads")) };
+        let Some(first) = targets.first().copied() else { return Ok(FaultOutcome::skipped("no leader")) };
         if targets.iter().any(|place| !self.fleet.runs(*place)) {
             return Ok(FaultOutcome::skipped("not all of them run"));
         }

@@ -146,7 +146,7 @@ fn start(arguments: &RunArguments) -> Result<ExitCode> {
     let (mut world, removed) = RunNetwork::raise(&directory, order.nodes, order.seed)?;
     say_removed(&removed);
     // Made before this thread goes to where the clients are, and dropped when all is removed.
-    let guard = CleanupGuard::post().context("nobody can be posted who cleans up after a crash")?;
+    let guard = CleanupGuard::post().context("cannot start the process that cleans up after a crash")?;
     let namespaces = world.take_nodes();
     let ground =
         RunEnvironment { name: world.name().to_owned(), directory: world.directory().to_owned(), namespaces, control: world.control()? };

@@ -81,11 +81,11 @@ pub const BUGS: [PlantedBug; 21] = [
         10,
         &[P::NothingInvented, P::AtMostOnce],
     ),
-    bug("opening-forgets-head", "who opens a lane is told that it is empty", "", 10, &[P::Linearizable]),
+    bug("opening-forgets-head", "opening a lane reports it as empty", "", 10, &[P::Linearizable]),
     bug("cascade-one-level", "a revocation reaches children, and not what is below them", "", 10, &[P::Containment]),
     bug(
         "revoke-seen-at-admission",
-        "a verdict is that of the moment when the event was admitted, not of its place in the log",
+        "a verdict is that of the moment when the event was admitted, not of its position in the log",
         "",
         15,
         &[P::Containment],
@@ -99,7 +99,7 @@ pub const BUGS: [PlantedBug; 21] = [
     ),
     bug(
         "checkpoint-unchecked",
-        "the leader signs the root of another size, and nobody compares it with his own",
+        "the leader signs the root of another size, and no node compares it with its own",
         "",
         10,
         &[P::CheckpointTruth],
@@ -110,19 +110,13 @@ pub const BUGS: [PlantedBug; 21] = [
     bug("time-of-local-clock", "each node dates entries by its own clock when it applies them", "", 10, &[P::Agreement]),
     bug(
         "watcher-starts-late",
-        "a watcher who comes back is told of what happens from now on, not from where he was",
+        "a watcher that reconnects gets only new changes, not those since its cursor",
         "kill,kill-leader",
         30,
         &[P::Streams],
     ),
-    bug("equivocation-unrecorded", "who signs two batches at one place is told so, and nothing is kept of it", "", 20, &[P::AtMostOnce]),
-    bug(
-        "deposed-leader-answers",
-        "a leader that hears nobody answers an opening out of its own state",
-        "isolate-leader",
-        40,
-        &[P::Linearizable],
-    ),
+    bug("equivocation-unrecorded", "a second batch for one position is refused, but not recorded", "", 20, &[P::AtMostOnce]),
+    bug("deposed-leader-answers", "an isolated leader answers a lane opening from its own state", "isolate-leader", 40, &[P::Linearizable]),
     bug("stands-unasked", "a node raises the term before it asks whether anybody would vote for it", "cannot-call", 60, &[P::Liveness]),
     bug(
         "any-directory",
@@ -131,7 +125,7 @@ pub const BUGS: [PlantedBug; 21] = [
         40,
         &[P::NothingLost, P::Agreement],
     ),
-    bug("version-forgotten", "after a restart a node goes on under the first apply version", "upgrade,kill", 60, &[P::Agreement]),
+    bug("version-forgotten", "after a restart a node continues under the first apply version", "upgrade,kill", 60, &[P::Agreement]),
 ];
 
 /// A Byzantine behaviour of a node. It must be detected by the party that is lied to, not by a history checker.

@@ -194,7 +194,7 @@ fn hint_of_key(error: &KeyFileError) -> Option<&'static str> {
         KeyFileError::File { source, .. } if source.kind() == io::ErrorKind::AlreadyExists => {
             Some("name another file: a key is never overwritten")
         }
-        KeyFileError::Exposed { .. } => Some("run `chmod 600 FILE`; if somebody else may have read the key, revoke it"),
+        KeyFileError::Exposed { .. } => Some("run `chmod 600 FILE`; if another user may have read the key, revoke it"),
         KeyFileError::Form { .. } => {
             Some("use a key file that `proofline access keys generate` made; `proofline access keys show FILE` checks it")
         }

@@ -113,7 +113,7 @@ pub(crate) fn prepare_event(
         return Err(ApiError::invalid("events", "give exactly one body, such as `model_call`, and no other field of the ledger's events"));
     };
     if matches!(body, Body::StepUpCleared(_)) {
-        return Err(ApiError::invalid("step_up_cleared", "use /v1/sign-in to report that somebody signed in again"));
+        return Err(ApiError::invalid("step_up_cleared", "use /v1/sign-in to report that the user signed in again"));
     }
     let (payloads, contents) = commit(&report.payloads)?;
     let event = v1::Event {

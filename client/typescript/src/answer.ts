@@ -28,12 +28,12 @@ export class NotAllowed extends Error {
   }
 }
 
-/** A rule forbids the call, or somebody has stopped the session or the agent. */
+/** A rule forbids the call, or the session or the agent is contained. */
 export class Denied extends NotAllowed {
   override readonly name = "Denied";
 }
 
-/** Somebody has to approve this very call first; then ask again. */
+/** This exact call needs an approval first; then retry. */
 export class ApprovalNeeded extends NotAllowed {
   override readonly name = "ApprovalNeeded";
 }

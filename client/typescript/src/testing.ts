@@ -1,4 +1,4 @@
-/** A relay for tests: it answers as it is told, and keeps what it got. */
+/** A fake relay for tests, which returns scripted responses and records the requests. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -18,7 +18,7 @@ impl NodeLane<'_> {
     /// A node that lives and works is no member any more: for a while the others work on as they are, then another one joins.
     pub(super) async fn remove_alive(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let old = self.fleet.node_at(slot)?;
-        let Some(before) = self.observer.view().await else { return Ok(FaultOutcome::skipped("nobody leads")) };
+        let Some(before) = self.observer.view().await else { return Ok(FaultOutcome::skipped("no leader")) };
         self.fleet.give_up(slot)?;
         let remove = v1::ChangeMembershipRequest { remove: vec![old.0], ..Default::default() };
         self.observer.change_members(remove, REMOVED_WITHIN).await?;
@@ -45,7 +45,7 @@ impl NodeLane<'_> {
     pub(super) async fn install_snapshot(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let (before, needed) = (self.fleet.database(slot), self.fleet.entries_until_cut());
         let applied = |view: crate::nodes::ClusterView| view.applied();
-        let Some(from) = self.observer.view().await.map(applied) else { return Ok(FaultOutcome::skipped("nobody leads")) };
+        let Some(from) = self.observer.view().await.map(applied) else { return Ok(FaultOutcome::skipped("no leader")) };
         self.fleet.kill(slot).await?;
         let until = Instant::now() + planned.duration;
         let mut grown = 0;

@@ -69,7 +69,7 @@ impl NetworkLane {
     /// # Errors
     /// When the switch has ended.
     pub async fn inject(&self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
-        let Some(target) = targets.first().map(|place| place.port()) else { return Ok(FaultOutcome::skipped("nobody leads")) };
+        let Some(target) = targets.first().map(|place| place.port()) else { return Ok(FaultOutcome::skipped("no leader")) };
         let before = self.observer.view().await.map(|view| view.term());
         let counted = self.control.counts()?;
         match planned.fault {

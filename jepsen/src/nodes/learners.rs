@@ -55,7 +55,7 @@ impl Fleet {
     /// When one does not: then the run tested another cluster than was asked for.
     pub async fn check_learners(&self, observer: &ClusterObserver) -> Result<()> {
         for node in self.nodes().into_iter().skip(self.voters) {
-            let role = observer.view().await.context("nobody leads")?.role(node);
+            let role = observer.view().await.context("no leader")?.role(node);
             if role != Some(v1::NodeRole::Learner) {
                 bail!("node {} is to be a learner, and its role is {role:?}", node.0);
             }

@@ -226,7 +226,7 @@ impl ClusterObserver {
                 // Sent to the leader only: a node that is not yet a member responds too, and knows no leader.
                 let leads = self.view().await.and_then(|view| self.client.pinned(view.leader()?.1.0));
                 let error = match leads {
-                    None => "nobody leads".to_owned(),
+                    None => "no leader".to_owned(),
                     Some(leader) => match leader.change_membership(change, within).await {
                         Ok(_) => return,
                         Err(error) => error.to_string(),

@@ -11,7 +11,7 @@
 //! signed-tree   the greatest tree that this node cosigned
 //! contradiction why this node ended because it contradicts the others, if it did
 //! payloads/     what the log does not hold, sealed, and the keys to it: of this node alone
-//! certificates/ renewed certificates, for whoever has their keys: may be removed, and says nothing of whose the directory is
+//! certificates/ renewed certificates, for the holders of their keys: may be removed, and does not identify the directory
 //! ```
 //! Invariant: a directory that holds a Raft log or a state also holds the identity of the node that made them. A directory of another
 //! cluster or another node is refused, because a node that votes with the log of another one breaks consensus.

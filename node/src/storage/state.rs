@@ -3,7 +3,7 @@
 //! ```text
 //! state/CURRENT        which of the directories below are in use
 //! state/db-N           the database
-//! state/snapshot-N     the newest snapshot: a database directory that nobody writes
+//! state/snapshot-N     the newest snapshot: a read-only database directory
 //! state/incoming-N     a snapshot on its way in
 //! ```
 //! The database has no write-ahead log: after a crash the Raft log is replayed, and it keeps everything that the state has not flushed.

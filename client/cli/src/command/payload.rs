@@ -33,7 +33,7 @@ use crate::{
 pub(crate) enum PayloadCommand {
     /// Make the commitment that an event carries, and keep content and salt in a file; works offline
     #[command(
-        after_help = "Example:\n  proofline payload commit prompt.txt --name prompt --keep run-42.payloads.jsonl\n\nThe printed JSON goes into the `payloads` list of an event. Without the kept file, nobody can check the digest."
+        after_help = "Example:\n  proofline payload commit prompt.txt --name prompt --keep run-42.payloads.jsonl\n\nThe printed JSON goes into the `payloads` list of an event. Without the kept file, the digest cannot be checked."
     )]
     Commit(CommitArguments),
     /// Upload payloads that a collector's events commit to: the ledger then controls reading and erasure

@@ -172,7 +172,7 @@ fn authority(report: &AuthorityReport) -> String {
 }
 
 fn access(report: &AccessReport) -> String {
-    let purposes = report.purposes.iter().map(|it| format!("{}{}", escape(&it.id), if it.declared { "" } else { " (declared by nobody)" }));
+    let purposes = report.purposes.iter().map(|it| format!("{}{}", escape(&it.id), if it.declared { "" } else { " (not declared)" }));
     let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
     for (is_any, kind) in [(report.any_tool, "tool"), (report.any_resource, "resource")] {
         if is_any {

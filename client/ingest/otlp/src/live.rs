@@ -28,7 +28,7 @@ pub struct SpanTimeouts {
     pub others_s: u64,
     /// For a span that names their agent.
     pub agent_s: u64,
-    /// How long a trace is remembered of which something was told without its agent.
+    /// How long a trace is remembered after an event was emitted without its agent.
     pub link_s: u64,
 }
 
@@ -111,7 +111,7 @@ impl SpanBuffer {
         self.documents.release(document);
     }
 
-    /// Takes back what was told before a restart, once the documents are there.
+    /// Restores what was emitted before a restart, once the documents are there.
     pub fn restore(&mut self, mark: EmitMarker) {
         let held = self.traces.get_mut(&mark.trace).and_then(|open| open.spans.get_mut(&(mark.span, mark.signal)));
         if let Some(held) = held {
@@ -207,7 +207,7 @@ impl OpenTrace {
         certain
     }
 
-    /// Notes what was told of each span, and what is still to be told.
+    /// Notes what was emitted for each span, and what is still pending.
     fn note(&mut self, events: &[MappedEvent], taken: &mut FlushOutput) {
         let of = |moment: SpanPhase| events.iter().filter(move |it| it.moment == moment).map(|it| it.span).collect::<BTreeSet<_>>();
         let (linked, begun) = (of(SpanPhase::Spawned), of(SpanPhase::Started));

@@ -37,11 +37,11 @@ class NotAllowed(Exception):
 
 
 class Denied(NotAllowed):
-    """A rule forbids the call, or somebody has stopped the session or the agent."""
+    """A rule forbids the call, or the session or the agent is contained."""
 
 
 class ApprovalNeeded(NotAllowed):
-    """Somebody has to approve this very call first; then ask again."""
+    """This exact call needs an approval first; then retry."""
 
 
 class SignInNeeded(NotAllowed):

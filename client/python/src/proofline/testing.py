@@ -1,4 +1,4 @@
-"""A relay for tests: it answers as it is told, and keeps what it got."""
+"""A fake relay for tests, which returns scripted responses and records the requests."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ const HOOK_TIMEOUT_S: u64 = 30;
 
 const CLAUDE_CODE: &str = "\
 Paste it into ~/.claude/settings.json, or into the managed settings, which users cannot switch off.
-The address contains the caller's token: make sure that nobody else can read the file.
+The address contains the caller's token: make sure that no other user can read the file.
 
 What still gets through:
 - Claude Code before 2.1.295 runs a call if the relay does not answer

@@ -181,6 +181,6 @@ impl NodeContext {
         }
         let missing = found.voters.iter().chain(&found.witnesses).filter(|it| !it.problem.is_empty());
         let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.name, it.problem)).collect();
-        Err(refused(Reason::SuccessorNotReady, format!("the log goes on, because its successor could not begin. {}", missing.join("; "))))
+        Err(refused(Reason::SuccessorNotReady, format!("the log continues, because its successor could not begin. {}", missing.join("; "))))
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn planned(origin: &str, loss: &Loss, known: &KnownCheckpoints, commi
     let nodes: Vec<_> = loss.lost_nodes.iter().map(ToString::to_string).collect();
     lines.push(format!("Nodes that are given up for good: {}.\n", if nodes.is_empty() { "none".to_owned() } else { nodes.join(", ") }));
     lines.push(format!(
-        "The log has not changed. To go on, within 24 hours and with this node stopped:\n  1. two registrars: proofline cluster logs sign {0}/order \
+        "The log has not changed. To continue, within 24 hours and with this node stopped:\n  1. two registrars: proofline cluster logs sign {0}/order \
          --signer ID=KEY\n  2. a new root for the peers: proofline ca new-peer-root\n  3. proofline-node recover begin --config FILE --plan {0}",
         out.display()
     ));

@@ -126,10 +126,10 @@ mod tests {
 
     #[test]
     fn nobody_stands_before_the_lease_of_those_that_are_asked_is_over() {
-        let patience = |place, lot| ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.leader_timeout(lot).as_millis();
-        assert_eq!([patience(0, 0), patience(0, 99), patience(0, 100)], [1100, 1199, 1100]);
-        assert_eq!([patience(1, u64::MAX), patience(2, 0)], [1300 + u128::from(u64::MAX % 100), 1500]);
-        assert!(patience(0, 0) > u128::from(millis(ELECTION_MAX)));
+        let timeout = |place, lot| ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.leader_timeout(lot).as_millis();
+        assert_eq!([timeout(0, 0), timeout(0, 99), timeout(0, 100)], [1100, 1199, 1100]);
+        assert_eq!([timeout(1, u64::MAX), timeout(2, 0)], [1300 + u128::from(u64::MAX % 100), 1500]);
+        assert!(timeout(0, 0) > u128::from(millis(ELECTION_MAX)));
     }
 
     #[test]

@@ -103,7 +103,7 @@ pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<
     let row = |it: &RequestFile| [it.request.name.clone(), it.request.summary(), it.request.fingerprint().to_string()];
     anstream::eprint!("{}", table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row)));
     if !arguments.yes && !confirm("Admit all of them?", "use --yes to admit without a confirmation")? {
-        bail!("nobody was admitted");
+        bail!("no request was admitted");
     }
     certify(&mut asked, &arguments)?;
     let outcomes = match (&arguments.new_log, &arguments.restores) {
