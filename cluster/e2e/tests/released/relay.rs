@@ -18,7 +18,7 @@ struct Relay {
 
 impl Relay {
     async fn start(stored: &StoredCluster, binaries: &Binaries) -> Self {
-        let planned = PlannedRelay::again(&stored.plan, |_| ()).unwrap().unwrap();
+        let planned = PlannedRelay::reopen(&stored.plan, |_| ()).unwrap().unwrap();
         Self { process: planned.start(binaries).await.unwrap(), planned }
     }
 
