@@ -81,7 +81,8 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
     Ok(connection.reported(LogList {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
         unconfirmed: responses.iter().any(|(_, response)| response.unconfirmed && response.logs.len() == all.len()),
-        not_proven: vec!["this list is the word of the nodes; `proofline cluster trust-policy` verifies it"],
+        // Release 0.2.0 prints this value, so it keeps the old command name.
+        not_proven: vec!["this list is the word of the nodes; `proofline node policy` verifies it"],
     }))
 }
 
