@@ -11,6 +11,7 @@ pub mod canonical;
 #[doc(hidden)]
 pub mod clock;
 pub mod console;
+pub mod content;
 pub mod logs;
 mod reason;
 #[doc(hidden)]
