@@ -27,6 +27,7 @@ pub mod connection;
 mod error_kind;
 mod files;
 pub mod ingest;
+pub mod privacy;
 mod renamed;
 
 #[doc(inline)]
@@ -37,4 +38,4 @@ pub use files::atomic_write::{IfExists, write_file};
 pub use renamed::*;
 
 // Every item is also available at the root.
-pub use self::{admin::*, audit::*, connection::*, ingest::*};
+pub use self::{admin::*, audit::*, connection::*, ingest::*, privacy::*};

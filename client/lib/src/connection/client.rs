@@ -5,6 +5,7 @@ mod log_discovery;
 
 use std::{
     collections::BTreeMap,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -43,6 +44,7 @@ pub struct Client {
 /// State shared by all clients created from one profile.
 #[derive(Debug)]
 struct SharedState {
+    profile_path: PathBuf,
     nodes: Arc<[Link]>,
     current: Arc<AtomicUsize>,
     /// Servers of ended logs, by the number of the log.
@@ -76,6 +78,7 @@ impl Client {
             servers.entry(log.number).or_default().extend(links_to(&log.endpoints)?);
         }
         let ledger = SharedState {
+            profile_path: profile.path.clone(),
             nodes: Arc::clone(&links),
             current: Arc::clone(&current),
             servers,
@@ -118,6 +121,12 @@ impl Client {
     /// Returns a client that does not report slow calls.
     pub(crate) fn quiet(&self) -> Self {
         Self { listener: None, ..self.clone() }
+    }
+
+    /// Returns the file of the profile that the client was created from.
+    #[must_use]
+    pub fn profile_path(&self) -> &Path {
+        &self.ledger.profile_path
     }
 
     /// Returns the retry policy.

@@ -186,6 +186,8 @@ struct ProfileFile {
     /// Servers of ended logs that the nodes no longer keep.
     #[serde(default)]
     logs: Vec<LogTable>,
+    /// The directory with each tenant's `pseudonym.key` and `digest.key`. Default: `tenant-keys` beside the profile.
+    tenant_keys: Option<PathBuf>,
     /// The collector that owns the profile: `id`, the signing `key`, and optionally `tenant` and `vantage`.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
@@ -214,6 +216,12 @@ impl ProfileFile {
     fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
         self.logs.iter().map(|log| Ok(EndedLog { number: log.number, endpoints: parse_endpoints(&log.endpoints)? })).collect()
     }
+}
+
+/// Returns the directory of the tenants' keys for the profile in a file.
+pub(crate) fn tenant_keys_directory(profile: &Path) -> Result<PathBuf, ProfileError> {
+    let named = if profile.is_file() { ProfileFile::read(profile)?.tenant_keys } else { None };
+    Ok(profile.parent().unwrap_or(Path::new("")).join(named.unwrap_or_else(|| "tenant-keys".into())))
 }
 
 fn parse_endpoints(texts: &[String]) -> Result<Vec<Endpoint>, ProfileError> {

@@ -25,10 +25,14 @@ pub(crate) struct AtomicFile {
 impl AtomicFile {
     /// Creates a temporary file next to `path`.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        Self::create_with(path, OpenOptions::new())
+    }
+
+    fn create_with(path: &Path, mut options: OpenOptions) -> io::Result<Self> {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
         // A random name, because a crashed process may have left a temporary file.
         let beside = path.with_file_name(format!(".{name}.{:08x}.part", getrandom::u32()?));
-        let file = OpenOptions::new().write(true).create_new(true).open(&beside)?;
+        let file = options.write(true).create_new(true).open(&beside)?;
         Ok(Self { file, temporary: beside })
     }
 
@@ -88,6 +92,17 @@ pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<(
     // Write to a symbolic link's target, and keep the link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut file = AtomicFile::create(path)?;
+    file.write_all(bytes)?;
+    file.finish(path, existing)
+}
+
+/// Writes a file atomically and durably. Only its owner can read a new one.
+pub(crate) fn write_secret_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let mut file = AtomicFile::create_with(path, options)?;
     file.write_all(bytes)?;
     file.finish(path, existing)
 }

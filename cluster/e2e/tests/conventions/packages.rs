@@ -15,7 +15,8 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-verifier", &["proofline-proto"], &[]),
     ("proofline-verify-page", &["proofline-verifier"], &[]),
     ("proofline-node", &["proofline-ledger", "proofline-proto", "proofline-verifier"], &[]),
-    ("proofline-client", &["proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-privacy", &["proofline-proto"], &[]),
+    ("proofline-client", &["proofline-privacy", "proofline-proto", "proofline-verifier"], &[]),
     ("proofline-forms", &["proofline-proto"], &[]),
     ("proofline-joining", &["proofline-client"], &[]),
     (

@@ -1,0 +1,27 @@
+//! Keeps secrets and personal names out of what is stored.
+//!
+//! [`Redactor`] masks secrets in content, which is erasable. [`EventFilter`] cleans the strings of an event, which stay in the log for
+//! ever. Both are deterministic, take linear time, and do no I/O: keys are arguments.
+//!
+//! ```
+//! use proofline_privacy::Redactor;
+//!
+//! let redactor = Redactor::default();
+//! assert_eq!(redactor.redact("mysql -u root -phunter2 shop"), "mysql -u root -p[REDACTED:password] shop");
+//! assert_eq!(redactor.redact("TOKEN=/bin/evil; $TOKEN"), "TOKEN=/bin/evil; $TOKEN");
+//! ```
+
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+
+mod address;
+mod fields;
+mod filter;
+mod home;
+mod pseudonym;
+mod redact;
+mod text;
+
+pub use address::{addresses, has_address};
+pub use filter::{EventFilter, rename_initiator, session_ids};
+pub use pseudonym::PseudonymKey;
+pub use redact::{PatternError, REDACTION_MARK, Redactor};

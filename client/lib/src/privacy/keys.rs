@@ -1,0 +1,241 @@
+//! A tenant's key files: `pseudonym.key`, with the current key and older ones, and `digest.key`.
+
+use std::{
+    fmt::Write as _,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use proofline_privacy::PseudonymKey;
+
+use super::PrivacyError;
+use crate::{
+    connection::profile::tenant_keys_directory,
+    files::atomic_write::{IfExists, write_secret_file},
+};
+
+const PSEUDONYM_FILE: &str = "pseudonym.key";
+const DIGEST_FILE: &str = "digest.key";
+
+/// Locates the keys of tenants. It reads the files on every call.
+#[derive(Clone, Debug)]
+pub struct TenantKeys {
+    profile: PathBuf,
+    own_directory: Option<PathBuf>,
+    /// Pseudonym keys from before tenants had one.
+    older_files: Vec<PathBuf>,
+}
+
+/// The key files of one tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyReport {
+    /// The file with the current pseudonym key, or the place where it would be created.
+    pub pseudonym: KeyFile,
+    /// Other files with pseudonym keys, which stay searchable.
+    pub older: Vec<KeyFile>,
+    /// The file with the digest key, or the place where it would be created.
+    pub digest: KeyFile,
+}
+
+/// One key file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyFile {
+    /// The file.
+    pub path: PathBuf,
+    /// Whether it exists.
+    pub exists: bool,
+    /// Whether it is in the directory that the tenant's programs share, and not in the program's own.
+    pub is_shared: bool,
+    /// The fingerprints of its keys, the current one first.
+    pub fingerprints: Vec<String>,
+}
+
+impl TenantKeys {
+    /// Uses the directory that a profile names in `tenant_keys`, or else `tenant-keys` beside it.
+    #[must_use]
+    pub fn of_profile(profile: &Path) -> Self {
+        Self { profile: profile.to_owned(), own_directory: None, older_files: Vec::new() }
+    }
+
+    /// Adds a program's own directory. Its `pseudonym.key` is the current key unless there is a shared one.
+    #[must_use]
+    pub fn with_own_directory(self, directory: &Path) -> Self {
+        Self { own_directory: Some(directory.to_owned()), ..self }.with_older_file(&directory.join(PSEUDONYM_FILE))
+    }
+
+    /// Adds a file with pseudonym keys, which need not exist.
+    #[must_use]
+    pub fn with_older_file(mut self, file: &Path) -> Self {
+        self.older_files.push(file.to_owned());
+        self
+    }
+
+    /// Reads a file with one key on each line. Returns no keys if it does not exist.
+    ///
+    /// # Errors
+    /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
+    pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, PrivacyError> {
+        let text = match fs::read_to_string(path) {
+            Ok(text) => text,
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return Ok(Vec::new()),
+            Err(source) => return Err(PrivacyError::KeyFile { path: path.to_owned(), source }),
+        };
+        let malformed = |line| PrivacyError::KeyForm { path: path.to_owned(), line };
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
+        let parse = |(number, line)| hex::decode(line).ok().and_then(|key| key.try_into().ok()).ok_or_else(|| malformed(number));
+        let keys = lines.map(|line| parse(line).map(PseudonymKey::new)).collect::<Result<Vec<_>, _>>()?;
+        if keys.is_empty() { Err(malformed(1)) } else { Ok(keys) }
+    }
+
+    /// Returns a tenant's pseudonym keys, the current one first. Creates none.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file exists and cannot be read.
+    pub fn pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, PrivacyError> {
+        let mut keys = Vec::new();
+        for path in self.pseudonym_files(tenant)? {
+            add_new(&mut keys, Self::read_file(&path)?);
+        }
+        Ok(keys)
+    }
+
+    /// Returns a tenant's pseudonym keys, and creates one if there is none.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file cannot be read or written.
+    pub fn ensure_pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, PrivacyError> {
+        let keys = self.pseudonym_keys(tenant)?;
+        if keys.is_empty() { Ok(vec![self.create(tenant, PSEUDONYM_FILE)?]) } else { Ok(keys) }
+    }
+
+    /// Returns a tenant's digest key, if there is one.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file exists and cannot be read.
+    pub fn digest_key(&self, tenant: &str) -> Result<Option<[u8; 32]>, PrivacyError> {
+        for path in self.files(tenant, DIGEST_FILE)? {
+            if let Some(key) = Self::read_file(&path)?.first() {
+                return Ok(Some(*key.as_bytes()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns a tenant's digest key, and creates it if it is missing.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file cannot be read or written.
+    pub fn ensure_digest_key(&self, tenant: &str) -> Result<[u8; 32], PrivacyError> {
+        self.digest_key(tenant)?.map_or_else(|| Ok(*self.create(tenant, DIGEST_FILE)?.as_bytes()), Ok)
+    }
+
+    /// Writes all of a tenant's pseudonym keys to the shared file, followed by `older`. The current key stays current.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file cannot be read or written.
+    pub fn add_pseudonym_keys(&self, tenant: &str, older: Vec<PseudonymKey>) -> Result<(), PrivacyError> {
+        let mut keys = self.pseudonym_keys(tenant)?;
+        add_new(&mut keys, older);
+        let path = self.shared_file(tenant, PSEUDONYM_FILE)?;
+        write(&path, &keys, IfExists::Replaced).map_err(|source| PrivacyError::KeyFile { path, source })
+    }
+
+    /// Makes a new key the current pseudonym key. The others stay in the shared file.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file cannot be read or written.
+    pub fn rotate_pseudonym_key(&self, tenant: &str) -> Result<(), PrivacyError> {
+        let (path, older) = (self.shared_file(tenant, PSEUDONYM_FILE)?, self.pseudonym_keys(tenant)?);
+        let written = random_key().and_then(|key| write(&path, &[vec![key], older].concat(), IfExists::Replaced));
+        written.map_err(|source| PrivacyError::KeyFile { path, source })
+    }
+
+    /// Describes a tenant's key files. Creates nothing.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if a file exists and cannot be read.
+    pub fn report(&self, tenant: &str) -> Result<KeyReport, PrivacyError> {
+        let existing = |name, paths: Vec<PathBuf>| {
+            let shared = self.shared_file(tenant, name)?;
+            let mut files = Vec::new();
+            for path in paths {
+                let fingerprints: Vec<String> = Self::read_file(&path)?.iter().map(PseudonymKey::fingerprint).collect();
+                files.extend((!fingerprints.is_empty()).then(|| KeyFile { is_shared: path == shared, path, exists: true, fingerprints }));
+            }
+            let mut files = files.into_iter();
+            let missing = KeyFile { path: shared, exists: false, is_shared: true, fingerprints: Vec::new() };
+            Ok::<_, PrivacyError>((files.next().unwrap_or(missing), files.collect()))
+        };
+        let (pseudonym, older) = existing(PSEUDONYM_FILE, self.pseudonym_files(tenant)?)?;
+        Ok(KeyReport { pseudonym, older, digest: existing(DIGEST_FILE, self.files(tenant, DIGEST_FILE)?)?.0 })
+    }
+
+    /// Of two programs that create a key at once, both use the one that was written first.
+    fn create(&self, tenant: &str, name: &str) -> Result<PseudonymKey, PrivacyError> {
+        let mut paths = self.files(tenant, name)?.into_iter().peekable();
+        loop {
+            let path = paths.next().map_or_else(|| self.shared_file(tenant, name), Ok)?;
+            let is_read_only = |error: &io::Error| {
+                matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::NotADirectory)
+            };
+            match random_key().and_then(|key| write(&path, &[key], IfExists::Kept)) {
+                Err(error) if is_read_only(&error) && paths.peek().is_some() => {}
+                Err(source) if source.kind() != io::ErrorKind::AlreadyExists => return Err(PrivacyError::KeyFile { path, source }),
+                Ok(()) | Err(_) => return Self::read_file(&path)?.into_iter().next().ok_or(PrivacyError::KeyForm { path, line: 1 }),
+            }
+        }
+    }
+
+    fn pseudonym_files(&self, tenant: &str) -> Result<Vec<PathBuf>, PrivacyError> {
+        Ok([self.files(tenant, PSEUDONYM_FILE)?, self.older_files.clone()].concat())
+    }
+
+    /// Returns the shared file, and then the program's own. A profile that was built in memory has no directory to share.
+    fn files(&self, tenant: &str, name: &str) -> Result<Vec<PathBuf>, PrivacyError> {
+        let own = self.own_directory.as_ref().map(|own| own.join("tenant-keys").join(directory_name(tenant)).join(name));
+        let shared = (self.profile.is_file() || own.is_none()).then(|| self.shared_file(tenant, name)).transpose()?;
+        let mut files: Vec<PathBuf> = shared.into_iter().chain(own).collect();
+        files.dedup();
+        Ok(files)
+    }
+
+    fn shared_file(&self, tenant: &str, name: &str) -> Result<PathBuf, PrivacyError> {
+        let directory = tenant_keys_directory(&self.profile).map_err(|error| PrivacyError::Profile(Box::new(error)))?;
+        Ok(directory.join(directory_name(tenant)).join(name))
+    }
+}
+
+fn add_new(keys: &mut Vec<PseudonymKey>, more: Vec<PseudonymKey>) {
+    for key in more {
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+}
+
+/// A tenant id may contain `/` or be `..`, so such characters are percent-encoded.
+fn directory_name(tenant: &str) -> String {
+    tenant.bytes().enumerate().fold(String::new(), |mut name, (position, byte)| {
+        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || (byte == b'.' && position > 0) {
+            name.push(char::from(byte));
+        } else {
+            // Writing to a string cannot fail.
+            let _ = write!(name, "%{byte:02X}");
+        }
+        name
+    })
+}
+
+fn random_key() -> io::Result<PseudonymKey> {
+    let mut key = [0; 32];
+    getrandom::fill(&mut key)?;
+    Ok(PseudonymKey::new(key))
+}
+
+fn write(path: &Path, keys: &[PseudonymKey], existing: IfExists) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let lines: String = keys.iter().map(|key| hex::encode(key.as_bytes()) + "\n").collect();
+    write_secret_file(path, lines.as_bytes(), existing)
+}
