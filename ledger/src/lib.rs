@@ -12,6 +12,7 @@ mod commands;
 mod endpoint;
 pub mod entry;
 mod entry_keys;
+mod erasure_scope;
 mod event;
 mod event_buffer;
 mod events;
@@ -57,6 +58,7 @@ pub use commands::owner::Owner;
 pub use commands::owner_of;
 pub use commands::registry::cosigners;
 pub use endpoint::{Endpoint, Scheme};
+pub use erasure_scope::ErasureScope;
 pub use event::misformed;
 pub use frontier::Frontier;
 pub use hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
@@ -68,8 +70,8 @@ pub use prepare::{
 };
 pub use query::QuestionProblem;
 pub use reads::completeness::{
-    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, confirmed_commitment, count_keys, indexed_commitment,
-    newest_commitment, next_commitment, reach,
+    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, confirmed_commitment, count_keys, first_at,
+    indexed_commitment, newest_commitment, next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;

@@ -79,7 +79,7 @@ pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.
 pub const RULE_DEPTH_MAX: usize = 32;
 /// The highest apply version that this build supports. It supports all earlier ones.
-pub const APPLY_VERSION: u32 = 2;
+pub const APPLY_VERSION: u32 = 3;
 /// The highest frozen apply version. Later ones are drafts, for development clusters only.
 pub const APPLY_VERSION_FINAL: u32 = 2;
 /// Longest URL of an outlet, in bytes.
@@ -118,7 +118,13 @@ pub const SUBJECTS_PER_EVENT_MAX: usize = 8;
 pub const SUBJECT_TIES_MAX: usize = 4_096;
 /// Most holds of one tenant that an erasure scans.
 pub const HOLDS_LOOKED_AT_MAX: usize = 4_096;
-/// Shortest retention of payloads, in days: six months.
+/// Most distinct owners among the payloads of one event. The payloads of an event with more are not stored.
+pub const OWNERS_PER_EVENT_MAX: usize = 256;
+/// Most sessions that one erasure names.
+pub const ERASED_SESSIONS_MAX: usize = 128;
+/// Shortest retention of payloads, in days, from apply version 3 on.
+pub const RETENTION_DAYS_MIN: u32 = 1;
+/// Shortest retention of payloads before apply version 3, in days: six months.
 pub const RETENTION_FLOOR_DAYS: u32 = 183;
 /// Longest retention of payloads, in days.
 pub const RETENTION_DAYS_MAX: u32 = 36_500;

@@ -406,9 +406,9 @@ impl PreparedAccess {
             v1::AccessKind::Lineage | v1::AccessKind::EvidenceExport => is_canonical_question(&access.question),
             v1::AccessKind::PayloadRead => access.question.len() == 32,
             v1::AccessKind::LogRead => access.question.is_empty(),
-            v1::AccessKind::Membership => {
-                v1::ChangeMembershipRequest::decode(&access.question[..]).is_ok_and(|question| question.encode_to_vec() == access.question)
-            }
+            v1::AccessKind::Membership => is_canonical::<v1::ChangeMembershipRequest>(&access.question),
+            v1::AccessKind::PayloadBatchRead => !access.question.is_empty() && is_canonical::<v1::PayloadSelection>(&access.question),
+            v1::AccessKind::PayloadSearch => !access.question.is_empty() && is_canonical::<v1::SearchScope>(&access.question),
             v1::AccessKind::Unspecified => false,
         };
         if !is_question {
@@ -419,6 +419,10 @@ impl PreparedAccess {
             SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
+}
+
+fn is_canonical<M: Message + Default>(bytes: &[u8]) -> bool {
+    M::decode(bytes).is_ok_and(|message| message.encode_to_vec() == bytes)
 }
 
 fn is_canonical_question(bytes: &[u8]) -> bool {

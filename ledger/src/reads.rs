@@ -7,3 +7,4 @@ pub(crate) mod newest;
 pub mod outlets;
 pub mod payloads;
 pub(crate) mod session_proof;
+mod sub_agents;

@@ -410,6 +410,12 @@ pub(crate) struct ErasureRow {
     pub(crate) index: u64,
     #[prost(fixed64, tag = "5")]
     pub(crate) at_unix_ns: u64,
+    /// From apply version 3 on, for a subject: the first entry whose owners count.
+    #[prost(uint64, optional, tag = "6")]
+    pub(crate) owners_from: Option<u64>,
+    /// In [`Table::ErasureLog`], instead of a subject: the command, without its ground.
+    #[prost(message, optional, tag = "7")]
+    pub(crate) payloads: Option<v1::ErasePayloads>,
 }
 
 /// A row of [`Table::Retention`].

@@ -210,9 +210,9 @@ tables! {
     Listed = 54 "listed" Omitted Present Read Inherited;
     /// Tenant, what a hold is on, and number of the hold -> nothing.
     HeldTargets = 55 "held_targets" Digested Absent Read Inherited;
-    /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing.
+    /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing. Also the same for a session.
     SubjectTies = 56 "subject_ties" Digested Absent Held Inherited;
-    /// Tenant, issuer and subject -> the newest erasure.
+    /// An erasure scope -> its newest erasure. Also one row: the entry that raised the apply version to 3.
     Erasures = 57 "erasures" Digested Absent Read Inherited;
     /// Ordinal of an erasure, from 1 -> the erasure.
     ErasureLog = 58 "erasure_log" Omitted Present Read Inherited;

@@ -1,7 +1,9 @@
 //! The data subject of a payload. It is determined by the entry alone, so an erasure can be matched to what it destroyed without outside
 //! information.
 
-use proofline_proto::v1;
+use std::collections::BTreeSet;
+
+use proofline_proto::{content, v1};
 use smallvec::SmallVec;
 
 use crate::event::is_identifier;
@@ -40,6 +42,12 @@ impl Subject {
         let (issuer, subject) = names(event, commitment)?;
         let named = first_named(event).contains(&(issuer, subject));
         named.then(|| Self { tenant: event.tenant_id.clone(), issuer: issuer.to_owned(), subject: subject.to_owned() })
+    }
+
+    /// Returns the owners that some of an event's commitments name. Their issuer is the initiator's.
+    pub(crate) fn owners(event: &v1::Event, commitments: &[v1::Commitment]) -> BTreeSet<Self> {
+        let Some(initiator) = event.attribution.as_ref().and_then(|it| it.initiator.as_ref()) else { return BTreeSet::new() };
+        commitments.iter().flat_map(content::owners).filter_map(|owner| Self::new(&event.tenant_id, &initiator.issuer, &owner)).collect()
     }
 
     /// Returns the keys of rows about the first subjects that the commitments of an event name, each once.

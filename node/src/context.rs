@@ -99,6 +99,8 @@ pub struct NodeContext {
     pub lineage_limiter: QueryLimiter,
     /// Limits the concurrent sequential reads of the log.
     pub read_limiter: QueryLimiter,
+    /// Limits the payload batches in flight to each other node.
+    pub replication_limiter: QueryLimiter,
     /// The readers whose access was recorded recently.
     pub readers: RecentReaderCache,
     /// The payloads, which are stored outside the log.

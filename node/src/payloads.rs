@@ -8,13 +8,18 @@
 //! carry out an erasure on its own, and an old snapshot restores nothing. `proofline-ledger` decides what is erased, expired or on hold;
 //! this module applies those decisions to one disk.
 
+mod approval_quota;
 mod entries;
 mod erasure;
 mod keys;
+mod links;
 mod maintenance;
+mod put;
 mod repair;
 mod reserve;
+mod rewrite;
 mod rows;
+mod transfer;
 mod vault;
 mod writer;
 
@@ -23,14 +28,18 @@ use std::{io, path::PathBuf};
 use proofline_ledger::StoreFault;
 use thiserror::Error;
 
-pub(crate) use self::repair::{fetch, fetch_entry, with_peer_timeout};
 pub use self::{
     erasure::{ErasureStatus, SweepResult},
     maintenance::{MaintenanceStep, PayloadMaintenance},
+    put::{PutOutcome, VerifiedPayload},
     repair::PayloadRepair,
     reserve::DiskReserve,
-    vault::{DecryptedPayload, PayloadTotals, PutOutcome, Vault},
+    vault::{DecryptedPayload, PayloadTotals, Vault},
     writer::{PayloadWriter, Payloads},
+};
+pub(crate) use self::{
+    keys::KeyCache,
+    transfer::{encode_status, fetch_entry, fetch_from, store_on, with_peer_timeout},
 };
 use crate::failure::Failure;
 

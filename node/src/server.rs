@@ -282,6 +282,7 @@ impl Node {
             lineage_wait_limiter: QueryLimiter::waiting(),
             lineage_limiter: QueryLimiter::lineage(),
             read_limiter: QueryLimiter::reading(),
+            replication_limiter: QueryLimiter::replication(),
             readers: RecentReaderCache::default(),
             payloads,
             certificates: Certificates::new(&config.data_dir, secure.own.clone()),

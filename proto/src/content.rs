@@ -18,6 +18,13 @@ pub const RELAY_COPY_S: u64 = 10 * 60;
 /// The same for content that arrived as telemetry, which a relay keeps until the trace is complete.
 pub const RELAY_TELEMETRY_COPY_S: u64 = 25 * 3_600;
 
+/// The most payloads in one batch, to a node or between nodes.
+pub const PAYLOAD_BATCH_MAX: usize = 256;
+/// The most bytes of content in one batch. With its other fields, the message stays below gRPC's usual limit of 4 MiB.
+pub const PAYLOAD_BATCH_BYTES_MAX: usize = 3 << 20;
+/// The most payloads that one recorded access reads.
+pub const PAYLOAD_READ_MAX: usize = 65_536;
+
 const DROPPED: &str = "dropped:";
 const OWNERS: &str = "owners:";
 const CUT_MARK: &str = "[cut from ";
@@ -146,6 +153,16 @@ pub fn owners(commitment: &Commitment) -> impl Iterator<Item = String> {
     named.filter(|owner| !owner.is_empty()).take(OWNERS_MAX).map(|owner| owner.replace("%20", " ").replace("%25", "%"))
 }
 
+/// Returns how many of the next payloads, given by their sizes, fit into one batch. The first one always does.
+pub fn batch_len(sizes: impl IntoIterator<Item = u64>) -> usize {
+    let mut bytes = 0_u64;
+    let fits = |(count, size): &(usize, u64)| {
+        bytes = bytes.saturating_add(*size);
+        *count == 0 || bytes <= PAYLOAD_BATCH_BYTES_MAX as u64
+    };
+    sizes.into_iter().take(PAYLOAD_BATCH_MAX).enumerate().take_while(fits).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,6 +175,11 @@ mod tests {
         DroppedPayload::mark(&mut commitment, DropReason::QuotaExceeded);
         assert_eq!((commitment.location.as_str(), commitment.size_bytes), ("dropped:queue_full:1234", 0));
         assert_eq!(content_bytes(&commitment), 1_234);
+    }
+
+    #[test]
+    fn a_batch_is_bounded_by_count_and_by_bytes() {
+        assert_eq!([batch_len([]), batch_len([1; 300]), batch_len([1 << 20; 5]), batch_len([u64::MAX, 1])], [0, 256, 3, 1]);
     }
 
     #[test]

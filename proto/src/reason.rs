@@ -257,6 +257,10 @@ reasons! {
     ///
     /// Code: NOT_FOUND. Retry: later: once the collector has put it.
     PayloadNotUploaded = "PAYLOAD_NOT_UPLOADED",
+    /// The collector marked the payload as dropped. It can be uploaded only if its entry requires an approval.
+    ///
+    /// Code: FAILED_PRECONDITION. Retry: no.
+    PayloadDropped = "PAYLOAD_DROPPED",
     /// The node has not applied the entry yet.
     ///
     /// Code: UNAVAILABLE. Retry: yes.

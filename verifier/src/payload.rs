@@ -1,6 +1,6 @@
 //! Payloads: finds their data subject, and verifies content against a commitment. docs/reference/formats.md, section 20.
 
-use proofline_proto::v1;
+use proofline_proto::{content, v1};
 use thiserror::Error;
 
 /// The prefix of a key reference that names a data subject.
@@ -69,7 +69,7 @@ pub fn verify_payload(commitment: &v1::Commitment, salt: &[u8], content: &[u8]) 
     if commitment.algorithm() != v1::CommitmentAlgorithm::Blake3Keyed {
         return Err(PayloadMismatch::Algorithm);
     }
-    let (actual, committed) = (content.len() as u64, commitment.size_bytes);
+    let (actual, committed) = (content.len() as u64, content::content_bytes(commitment));
     if actual != committed {
         return Err(PayloadMismatch::Size { actual, committed });
     }

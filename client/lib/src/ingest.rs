@@ -20,7 +20,10 @@ pub use lane::{
     VolatileLane,
 };
 pub use lane_events::{LaneCursor, LaneEventReader};
-pub use payload::{PayloadError, PayloadRead, commit_to};
+pub use payload::{
+    ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead, PayloadReader, PayloadState, PayloadUpload,
+    commit_to,
+};
 pub use proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError};
 pub use proposer::{Permit, Proposer};
 pub use source::{SourceEvent, SourceKey};

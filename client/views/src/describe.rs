@@ -170,6 +170,11 @@ pub fn action_detail(action: &Action) -> String {
         }
         Action::PlaceHold(it) => format!("hold {} for {}", it.target.as_ref().map_or_else(String::new, target), it.matter),
         Action::EraseSubject(it) => format!("erase subject {} {}: {}", it.issuer, it.subject, it.ground),
+        Action::ErasePayloads(it) => match (it.entry_index, it.session_ids.join(", ")) {
+            (0, sessions) => format!("erase the payloads of session {sessions}: {}", it.ground),
+            (entry, session) if session.is_empty() => format!("erase the payloads of entry {entry}: {}", it.ground),
+            (entry, session) => format!("erase the payloads of entry {entry}, and their copies in session {session}: {}", it.ground),
+        },
         Action::RaiseApplyVersion(it) => format!("raise the apply version to {}: {}", it.to, it.reason),
         Action::EndLog(it) => {
             format!(

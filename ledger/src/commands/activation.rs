@@ -2,6 +2,7 @@
 
 use proofline_proto::v1;
 
+use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
@@ -19,7 +20,7 @@ commands! { |ledger, writes, given|
     [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
         activate(ledger, writes, it, given.index);
     [2 Registrar from 1] RaiseApplyVersion(it) of NoTenant, changes NoSigner =>
-        raise_version(ledger, it);
+        raise_version(ledger, writes, it, given.index);
 }
 
 /// Loads the active rule set.
@@ -67,8 +68,16 @@ fn activate<S: Store>(
 }
 
 /// Raises the apply version, effective from the next entry.
-fn raise_version(ledger: &mut Ledger, request: &v1::RaiseApplyVersion) -> Result<(), Refusal> {
+fn raise_version<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::RaiseApplyVersion,
+    index: EntryIndex,
+) -> Result<(), Refusal> {
     versions::check_raise(request, ledger.log.version)?;
+    if ledger.log.version < 3 && request.to >= 3 {
+        erasure::note_upgrade(writes, index);
+    }
     ledger.log.version = request.to;
     Ok(())
 }

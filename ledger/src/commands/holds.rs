@@ -1,8 +1,8 @@
-//! The scope of active holds: whether a payload may be deleted, and whether a subject may be erased.
+//! The scope of active holds: whether a payload may be deleted, and whether a subject or a session may be erased.
 //!
 //! A hold targets a tenant, session, agent, instance, credential or server, and covers the payloads of that target's events. A hold on a
-//! session also covers its descendants. Two tables avoid a log scan: the held targets, and for each subject the targets linked to its
-//! payloads.
+//! session also covers its descendants. Two tables avoid a log scan: the held targets, and for each subject and session the targets
+//! linked to its payloads.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::v1;
 use v1::TargetKind;
 
+use crate::erasure_scope::session_key;
 use crate::key::{self, RowKey};
-use crate::limits::{HOLDS_LOOKED_AT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX};
+use crate::limits::{HOLDS_LOOKED_AT_MAX, OWNERS_PER_EVENT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX};
 use crate::row::{SessionRow, SpawnsRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::subject::Subject;
@@ -31,17 +32,35 @@ pub(crate) fn end<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, h
     writes.remove(Table::HeldTargets, row_key(target, hold));
 }
 
-/// Links each subject of an event's payloads to the event's targets.
-pub(crate) fn note<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, agent: &str) -> Result<(), StoreFault> {
-    for mut key in Subject::row_keys(event) {
-        let of_subject = key.len();
-        // The tenant link makes the subject known even if the event names no other target.
-        for (kind, id) in direct(event, agent).chain([(TargetKind::Tenant, Cow::Borrowed(""))]) {
-            key.truncate(of_subject);
-            push_named(&mut key, kind, &id);
-            if !writes.has(Table::SubjectTies, &key)? {
-                writes.put_bytes(Table::SubjectTies, key.clone(), Vec::new());
-            }
+/// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also their owners and their session.
+pub(crate) fn note<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, agent: &str, version: u32) -> Result<(), StoreFault> {
+    // The tenant link makes the subject known even if the event names no other target.
+    let of_subject = || direct(event, agent).chain([(TargetKind::Tenant, Cow::Borrowed(""))]);
+    for key in Subject::row_keys(event) {
+        link(writes, key, of_subject())?;
+    }
+    if version < 3 || event.payloads.is_empty() {
+        return Ok(());
+    }
+    for owner in Subject::owners(event, &event.payloads).iter().take(OWNERS_PER_EVENT_MAX) {
+        link(writes, owner.key().into(), of_subject())?;
+    }
+    let Some(session) = &event.session else { return Ok(()) };
+    let others = direct(event, agent).filter(|(kind, _)| *kind != TargetKind::Session);
+    link(writes, session_key(&event.tenant_id, &session.session_id), others)
+}
+
+fn link<'e, S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    mut key: RowKey,
+    targets: impl Iterator<Item = (TargetKind, Cow<'e, str>)>,
+) -> Result<(), StoreFault> {
+    let prefix = key.len();
+    for (kind, id) in targets {
+        key.truncate(prefix);
+        push_named(&mut key, kind, &id);
+        if !writes.has(Table::SubjectTies, &key)? {
+            writes.put_bytes(Table::SubjectTies, key.clone(), Vec::new());
         }
     }
     Ok(())
@@ -98,6 +117,45 @@ pub(crate) fn on_subject<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) 
         }
     }
     Ok(None)
+}
+
+/// Returns a hold that covers any payload of a session. Sessions are linked to their targets since the entry `linked_from`, so for an older
+/// session every hold on a credential, an instance or a server counts. If a scan limit is exceeded, falls back to the tenant's first hold.
+pub(crate) fn on_session<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    session: &str,
+    linked_from: u64,
+) -> Result<Option<u64>, StoreFault> {
+    if let Some(hold) = on_tenant(writes, tenant)? {
+        return Ok(Some(hold));
+    }
+    let Some(first) = first_in_tenant(writes, tenant)? else { return Ok(None) };
+    if writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?.is_none_or(|row| row.first_index < linked_from) {
+        for kind in [TargetKind::Credential, TargetKind::AgentInstance, TargetKind::Server] {
+            let held = held_under(writes, &[&key::text(tenant)[..], &[kind_byte(kind)]].concat(), 1)?;
+            if let Some(hold) = held.keys().next().and_then(|key| hold_of(key)) {
+                return Ok(Some(hold));
+            }
+        }
+    }
+    let prefix = session_key(tenant, session);
+    let links = writes.scan_prefix(Table::SubjectTies, &prefix, SUBJECT_TIES_MAX + 1)?;
+    if links.len() > SUBJECT_TIES_MAX {
+        return Ok(Some(first));
+    }
+    let linked = links.keys().filter_map(|key| named(key.strip_prefix(&prefix[..])?));
+    Ok(match on_any(writes, tenant, linked.chain([(TargetKind::Session, session.to_owned())]).collect(), SESSIONS_ABOVE_MAX)? {
+        HoldLookup::Free => None,
+        HoldLookup::Held(hold) => Some(hold),
+        HoldLookup::TooWide => Some(first),
+    })
+}
+
+/// Returns a hold on all tenants, or on anything in one.
+pub(crate) fn first_in_tenant<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {
+    let within = held_under(writes, &key::text(tenant), 1)?.keys().next().and_then(|key| hold_of(key));
+    Ok(on_tenant(writes, tenant)?.or(within))
 }
 
 fn on_tenant<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {

@@ -223,7 +223,7 @@ impl BatchApplier<'_> {
         {
             containment::note_spawn(writes, event, spawned)?;
         }
-        holds::note(writes, event, &agent)?;
+        holds::note(writes, event, &agent, ledger.log.version)?;
         let observed = facts::observe(ledger, writes, event, &agent, session)?;
         let decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
         if let Some(kept) = &mut ledger.observed {

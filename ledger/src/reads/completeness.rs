@@ -19,7 +19,7 @@ pub use self::{
     counts::count_keys,
     index::{KeyIndex, confirmed_commitment, indexed_commitment},
     lineage::{Lineage, LineageBasis, LineageFault},
-    reach::{QueryCoverage, reach},
+    reach::{QueryCoverage, first_at, reach},
 };
 
 pub(crate) use self::list::KeyList;

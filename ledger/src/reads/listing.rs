@@ -16,7 +16,7 @@ use crate::ids::{EntryIndex, Lane, TreeSize, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::LOOKED_AT_MAX;
 use crate::reads::session_proof::{SessionAt, covered};
-use crate::row::{self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, SessionRow, decode};
+use crate::row::{self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, QuotaRow, SessionRow, decode};
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
@@ -32,6 +32,7 @@ pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconf
 
 /// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;
+const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 /// Returns the name of the log, empty before genesis.
 ///
@@ -149,7 +150,26 @@ pub fn former_checkpoints(store: &impl Store, size: TreeSize) -> Result<Vec<v1::
 /// [`StoreFault`] when the store fails.
 pub fn collector_head(store: &impl Store, collector: &str, lane: Lane) -> Result<v1::GetCollectorHeadResponse, StoreFault> {
     let row: LaneRow = row::read(store, Table::Lanes, &key::lane(collector, lane))?.unwrap_or_default();
-    Ok(v1::GetCollectorHeadResponse { epoch: row.epoch, last: row.last, closed: row.closed, registration: None })
+    let apply_version = apply_version(store)?;
+    Ok(v1::GetCollectorHeadResponse { epoch: row.epoch, last: row.last, closed: row.closed, apply_version, ..Default::default() })
+}
+
+/// Returns the payload bytes that a collector has used of its quota in the hour of `now`.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn payload_bytes_used(store: &impl Store, collector: &str, now: UnixNanos) -> Result<u64, StoreFault> {
+    let row = row::read::<QuotaRow>(store, Table::Quotas, &key::text(collector))?;
+    Ok(row.filter(|row| row.hour >= now.0 / HOUR_NS).map_or(0, |row| row.payload_bytes))
+}
+
+/// Returns the initiator and parent that a session is bound to.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn session_binding(store: &impl Store, tenant: &str, session: &str) -> Result<v1::GetSessionBindingResponse, StoreFault> {
+    let bound = |row: SessionRow| v1::GetSessionBindingResponse { known: true, initiator: row.initiator, parent_session_id: row.parent };
+    Ok(row::read(store, Table::Sessions, &key::scoped(tenant, session))?.map(bound).unwrap_or_default())
 }
 
 /// Returns a collector's registration.

@@ -1,16 +1,24 @@
 //! Payload status for the payload store: what is committed to, erased, past retention, or held.
 
-use proofline_proto::v1;
+use std::ops::Range;
+
+use proofline_proto::{content, v1};
 use prost::Message as _;
 use thiserror::Error;
 use v1::entry_core::Body;
 
+pub use crate::commands::erasure::{erasure_of_entry, retention_floor};
 use crate::commands::holds;
 use crate::entry;
+use crate::entry_keys::ParsedEntry;
+use crate::erasure_scope::ErasureScope;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
+use crate::limits::OWNERS_PER_EVENT_MAX;
 use crate::reads::listing;
+pub use crate::reads::sub_agents::with_sub_agents;
 use crate::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
+use crate::sets::{self, IntentAllowed};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::subject::Subject;
 use crate::writes::{RowCache, WriteSet};
@@ -33,6 +41,7 @@ pub struct CommittedPayload {
     /// The commitment.
     pub commitment: v1::Commitment,
     event: v1::Event,
+    verdict: v1::Verdict,
     entry: Vec<u8>,
 }
 
@@ -68,20 +77,27 @@ impl CommittedPayload {
     /// Like [`Self::find`], in the exact bytes of an entry.
     #[must_use]
     pub fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
-        let (_, core) = entry::parse(entry)?;
-        let Some(Body::Event(recorded)) = core.body else { return None };
-        let event = v1::Event::decode(recorded.event).ok()?;
-        let commitment = event.payloads.iter().find(|it| it.digest == digest)?.clone();
-        Some(Self {
+        Self::all_of(entry, |_, commitment| commitment.digest == digest).into_iter().next()
+    }
+
+    /// Returns the wanted commitments in the exact bytes of an entry.
+    #[must_use]
+    pub fn all_of(entry: &[u8], is_wanted: impl Fn(&v1::Event, &v1::Commitment) -> bool) -> Vec<Self> {
+        let Some((_, core)) = entry::parse(entry) else { return Vec::new() };
+        let Some(Body::Event(recorded)) = core.body else { return Vec::new() };
+        let Ok(event) = v1::Event::decode(recorded.event) else { return Vec::new() };
+        let payload = |commitment: &v1::Commitment| Self {
             index: EntryIndex(core.index),
             committed: UnixNanos(core.committed_unix_ns),
-            collector: recorded.at.unwrap_or_default().collector_id,
+            collector: recorded.at.as_ref().map_or_else(String::new, |at| at.collector_id.clone()),
             tenant: event.tenant_id.clone(),
-            subject: Subject::of(&event, &commitment),
-            commitment,
-            event,
+            subject: Subject::of(&event, commitment),
+            commitment: commitment.clone(),
+            event: event.clone(),
+            verdict: core.decision.as_ref().map_or(v1::Verdict::Unspecified, v1::Decision::verdict),
             entry: entry.to_vec(),
-        })
+        };
+        event.payloads.iter().filter(|commitment| is_wanted(&event, commitment)).map(payload).collect()
     }
 
     /// Returns the exact bytes of the entry.
@@ -90,12 +106,68 @@ impl CommittedPayload {
         &self.entry
     }
 
+    /// Returns the event.
+    #[must_use]
+    pub fn event(&self) -> &v1::Event {
+        &self.event
+    }
+
+    /// Returns the verdict on the event.
+    #[must_use]
+    pub fn verdict(&self) -> v1::Verdict {
+        self.verdict
+    }
+
+    /// Returns the tool that its event calls, or reports the outcome of; `None` for other events, and if the intent is unknown.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn tool(&self, store: &impl Store) -> Result<Option<v1::Tool>, StoreFault> {
+        let tool_of = |body| if let Some(v1::event::Body::ActionIntent(intent)) = body { intent.tool } else { None };
+        let Some(v1::event::Body::ActionOutcome(outcome)) = &self.event.body else { return Ok(tool_of(self.event.body.clone())) };
+        let session = self.event.session.as_ref().map_or("", |session| &session.session_id);
+        for allowed in [IntentAllowed::Yes, IntentAllowed::No] {
+            let key = sets::intent(&self.tenant, session, &outcome.intent_event_id, allowed);
+            if let Some(index) = store.get(Table::Intents, &key)? {
+                let intent = store.get(Table::Entries, &index)?.and_then(|entry| ParsedEntry::parse(entry.into())?.event);
+                return Ok(intent.and_then(|event| tool_of(event.body)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether its collector dropped it for good. A dropped payload may still be uploaded for an approver.
+    #[must_use]
+    pub fn is_abandoned(&self) -> bool {
+        self.verdict != v1::Verdict::RequireApproval && content::DroppedPayload::of(&self.commitment).is_some()
+    }
+
+    /// Returns whether its event names more owners than holds are tracked for.
+    #[must_use]
+    pub fn has_too_many_owners(&self) -> bool {
+        Subject::owners(&self.event, &self.event.payloads).len() > OWNERS_PER_EVENT_MAX
+    }
+
+    /// Returns every scope that it is in.
+    #[must_use]
+    pub fn scopes(&self) -> Vec<ErasureScope> {
+        let tenant = || self.tenant.clone();
+        let mut scopes: Vec<_> = self.subject.clone().map(ErasureScope::Subject).into_iter().collect();
+        scopes.push(ErasureScope::Entry { tenant: tenant(), index: self.index });
+        if let Some(v1::SessionRef { session_id, .. }) = &self.event.session {
+            scopes.push(ErasureScope::Session { tenant: tenant(), session: session_id.clone() });
+            scopes.push(ErasureScope::Content { tenant: tenant(), session: session_id.clone(), digest: self.commitment.digest.clone() });
+        }
+        scopes.extend(Subject::owners(&self.event, std::slice::from_ref(&self.commitment)).into_iter().map(ErasureScope::Owner));
+        scopes
+    }
+
     /// Checks that content and salt are what was committed to.
     ///
     /// # Errors
     /// [`WrongPayload`].
     pub fn check(&self, salt: &[u8], content: &[u8]) -> Result<(), WrongPayload> {
-        let (actual, committed) = (content.len() as u64, self.commitment.size_bytes);
+        let (actual, committed) = (content.len() as u64, content::content_bytes(&self.commitment));
         if actual != committed {
             return Err(WrongPayload::Size { actual, committed });
         }
@@ -113,13 +185,25 @@ impl CommittedPayload {
         holds::on_event(&WriteSet::new(store, &mut memory), &self.event)
     }
 
-    /// Returns the erasure that covers it.
+    /// Returns the earliest erasure of any kind that covers it.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn erased_by(&self, store: &impl Store) -> Result<Option<ScopeErasure>, StoreFault> {
+        let mut covering = Vec::new();
+        for scope in self.scopes() {
+            covering.extend(scope_erasure(store, scope)?.filter(|erasure| erasure.entries.contains(&self.index.0)));
+        }
+        Ok(covering.into_iter().min_by_key(|erasure| erasure.index))
+    }
+
+    /// Like [`Self::erased_by`], with the payload's own data subject. `None` for a payload without one, which is never stored.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn erased(&self, store: &impl Store) -> Result<Option<Erasure>, StoreFault> {
-        let erasure = self.subject.as_ref().map(|subject| erasure(store, subject)).transpose()?.flatten();
-        Ok(erasure.filter(|erasure| erasure.index > self.index))
+        let found = self.erased_by(store)?.zip(self.subject.clone());
+        Ok(found.map(|(by, subject)| Erasure { ordinal: 0, index: by.index, committed: by.committed, subject }))
     }
 
     /// Returns its retention status. It may be deleted once it is past retention and no hold covers it.
@@ -178,18 +262,75 @@ pub fn erasure(store: &impl Store, subject: &Subject) -> Result<Option<Erasure>,
     Ok(row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?.map(|row| Erasure::of(0, row)))
 }
 
-/// Returns the erasures after the ordinal `after`, in log order.
+/// Returns the erasures of subjects after the ordinal `after`, in log order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn erasures(store: &impl Store, after: u64, limit: usize) -> Result<Vec<Erasure>, StoreFault> {
+pub fn erasures(store: &impl Store, mut after: u64, limit: usize) -> Result<Vec<Erasure>, StoreFault> {
+    let mut found = Vec::new();
+    while found.len() < limit {
+        let page = erasure_log(store, after, limit - found.len())?;
+        let Some((last, _)) = page.last() else { break };
+        after = *last;
+        found.extend(page.into_iter().filter(|(_, row)| row.payloads.is_none()).map(|(ordinal, row)| Erasure::of(ordinal, row)));
+    }
+    Ok(found)
+}
+
+/// The erasure of one scope.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScopeErasure {
+    /// What was erased.
+    pub scope: ErasureScope,
+    /// The entry of the erasure.
+    pub index: EntryIndex,
+    /// When it was committed.
+    pub committed: UnixNanos,
+    /// The entries whose payloads it covers.
+    pub entries: Range<u64>,
+}
+
+impl ScopeErasure {
+    fn of(scope: ErasureScope, row: &ErasureRow) -> Self {
+        let index = EntryIndex(row.index);
+        Self { entries: scope.covered(index, row.owners_from.unwrap_or(0)), scope, index, committed: UnixNanos(row.at_unix_ns) }
+    }
+}
+
+/// Returns the latest erasure of a scope.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn scope_erasure(store: &impl Store, scope: ErasureScope) -> Result<Option<ScopeErasure>, StoreFault> {
+    Ok(row::read::<ErasureRow>(store, Table::Erasures, &scope.key())?.map(|row| ScopeErasure::of(scope, &row)))
+}
+
+/// Returns the erasure commands of every kind after the ordinal `after`, in log order: each one's ordinal, and the scopes that it erased.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn scope_erasures(store: &impl Store, after: u64, limit: usize) -> Result<Vec<(u64, Vec<ScopeErasure>)>, StoreFault> {
+    let erased = |row: ErasureRow| {
+        let subject = || Erasure::of(0, row.clone()).subject;
+        let scopes = match (&row.payloads, row.owners_from) {
+            (Some(command), _) => ErasureScope::of_command(command),
+            (None, Some(_)) => vec![ErasureScope::Subject(subject()), ErasureScope::Owner(subject())],
+            (None, None) => vec![ErasureScope::Subject(subject())],
+        };
+        scopes.into_iter().map(|scope| ScopeErasure::of(scope, &row)).collect()
+    };
+    Ok(erasure_log(store, after, limit)?.into_iter().map(|(ordinal, row)| (ordinal, erased(row))).collect())
+}
+
+fn erasure_log(store: &impl Store, after: u64, limit: usize) -> Result<Vec<(u64, ErasureRow)>, StoreFault> {
     let range = KeyRange { from: &after.saturating_add(1).to_be_bytes(), to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::ErasureLog, range, Direction::Ascending, limit)?;
     rows.iter()
         .map(|row| {
             let ordinal = row.key.as_slice().try_into().map(u64::from_be_bytes);
             let ordinal = ordinal.map_err(|_| StoreFault::Damaged { table: Table::ErasureLog, key: row.key.clone() })?;
-            Ok(Erasure::of(ordinal, decode(Table::ErasureLog, &row.key, &row.value)?))
+            Ok((ordinal, decode(Table::ErasureLog, &row.key, &row.value)?))
         })
         .collect()
 }

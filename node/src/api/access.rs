@@ -28,6 +28,8 @@ pub enum Rpc {
     AppendStream,
     /// `Ingest.GetCollectorHead`
     GetCollectorHead,
+    /// `Ingest.GetSessionBinding`
+    GetSessionBinding,
     /// `Audit.GetCheckpoint`
     GetCheckpoint,
     /// `Audit.WatchCheckpoints`
@@ -126,6 +128,12 @@ pub enum Rpc {
     PutPayload,
     /// `Payloads.GetPayload`
     GetPayload,
+    /// `Payloads.PutPayloads`
+    PutPayloads,
+    /// `Payloads.ReadPayloads`
+    ReadPayloads,
+    /// `Payloads.SearchPayloads`
+    SearchPayloads,
     /// `Payloads.GetErasure`
     GetErasure,
     /// `Payloads.GetRetention`
@@ -147,13 +155,14 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 58] = [
+    pub const ALL: [Self; 62] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
         Self::AwaitApprovals,
         Self::AppendStream,
         Self::GetCollectorHead,
+        Self::GetSessionBinding,
         Self::GetCheckpoint,
         Self::WatchCheckpoints,
         Self::GetEntry,
@@ -203,6 +212,9 @@ impl Rpc {
         Self::ListLaneEvents,
         Self::PutPayload,
         Self::GetPayload,
+        Self::PutPayloads,
+        Self::ReadPayloads,
+        Self::SearchPayloads,
         Self::GetErasure,
         Self::GetRetention,
         Self::EntryBundle,
@@ -219,6 +231,8 @@ impl Rpc {
             | Self::AppendStream
             | Self::GetCollectorHead
             | Self::ListLaneEvents
+            | Self::GetSessionBinding
+            | Self::PutPayloads
             | Self::PutPayload => AccessRequirement::ThatCollector,
             Self::GetCheckpoint
             | Self::WatchCheckpoints
@@ -242,6 +256,8 @@ impl Rpc {
             Self::GetRegistrations
             | Self::EntryBundle
             | Self::GetPayload
+            | Self::ReadPayloads
+            | Self::SearchPayloads
             | Self::AdmitReader
             | Self::ProveRows
             | Self::BeginBackup

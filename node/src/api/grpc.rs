@@ -50,8 +50,6 @@ use crate::{
 
 /// Longest message that a client may send: a batch of 4 MiB and its frame.
 const CLIENT_MESSAGE_BYTES_MAX: usize = 5 << 20;
-/// Longest message with a payload: 1 MiB and its frame.
-const PAYLOAD_MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// Longest message between nodes: one append, which the Raft log's reader limits, and its frame.
 const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
@@ -62,7 +60,7 @@ impl NodeContext {
             .services()
             .add_service(v1::ingest_server::IngestServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
             .add_service(v1::control_server::ControlServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
-            .add_service(v1::payloads_server::PayloadsServer::new(self.clone()).max_decoding_message_size(PAYLOAD_MESSAGE_BYTES_MAX))
+            .add_service(v1::payloads_server::PayloadsServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
     }
 
     /// Makes the service that other nodes call.

@@ -376,5 +376,5 @@ fn is_by_rule(cause: &LogEntry, change: &v1::Containment) -> bool {
 
 fn is_erasure(signed_command: &v1::SignedCommand) -> bool {
     let command: Option<v1::Command> = prost::Message::decode(&signed_command.command[..]).ok();
-    matches!(command.and_then(|it| it.action), Some(v1::command::Action::EraseSubject(_)))
+    matches!(command.and_then(|it| it.action), Some(v1::command::Action::EraseSubject(_) | v1::command::Action::ErasePayloads(_)))
 }

@@ -18,6 +18,9 @@ const READS_PER_READER_MAX: usize = 16;
 /// Queries waiting for a commitment to cover them: each holds only its request.
 const WAITING_MAX: usize = 128;
 const WAITING_PER_READER_MAX: usize = 32;
+/// Payload batches in flight to other nodes: each holds its content, even after the upload has returned.
+const REPLICATIONS_MAX: usize = 256;
+const REPLICATIONS_PER_NODE_MAX: usize = 16;
 
 /// Limits concurrent slow requests, in total and per reader. Clones share the limit.
 #[derive(Clone, Debug)]
@@ -65,6 +68,12 @@ impl QueryLimiter {
     #[must_use]
     pub fn waiting() -> Self {
         Self::of(WAITING_MAX, WAITING_PER_READER_MAX)
+    }
+
+    /// Creates the limiter for payload batches on their way to other nodes. Each of those counts as a reader.
+    #[must_use]
+    pub fn replication() -> Self {
+        Self::of(REPLICATIONS_MAX, REPLICATIONS_PER_NODE_MAX)
     }
 
     fn of(limit: usize, limit_per_reader: usize) -> Self {

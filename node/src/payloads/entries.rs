@@ -1,24 +1,25 @@
 //! Keeps a copy of each payload's entry. The entry names the payload's subject and determines its holds, but its log may end and be moved
 //! away.
 //!
-//! The copies are rows of [`PLACES`] under a prefix that no tenant has, so release 0.1.0 still opens the store. A copy stays after an
-//! erasure, to say that the payload was erased.
+//! A copy stays after an erasure, to say that the payload was erased. Copies and links that an earlier release did not write are
+//! backfilled.
 
 use std::sync::atomic::Ordering;
 
-use proofline_ledger::{CommittedPayload, EntryIndex, Store, listing};
+use proofline_ledger::{CommittedPayload, EntryIndex, ErasureScope, Store, listing};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::{Vault, VaultError, rows::PLACES};
+use super::{
+    Vault, VaultError,
+    rows::{COPY_PREFIX, LocationRow, PLACES, STORE, link_key, link_prefix, location_key},
+};
 use crate::storage::state::StateStore;
 
-/// The prefix by itself is the key of the sequence number up to which all payloads have a copy.
-const PREFIX: [u8; 2] = [u8::MAX; 2];
 const COPIES_PER_STEP: usize = 256;
 
 pub(super) fn copy_key(index: EntryIndex, digest: &[u8]) -> Vec<u8> {
-    [&PREFIX[..], &index.0.to_be_bytes(), digest].concat()
+    [&COPY_PREFIX[..], &index.0.to_be_bytes(), digest].concat()
 }
 
 impl Vault {
@@ -44,31 +45,45 @@ impl Vault {
         ended.map_or(Ok(None), |ended| listing::entry(&*ended.state, index).map_err(|fault| unreadable(fault.to_string())))
     }
 
-    pub(super) fn copy_entry(&self, batch: &mut WriteBatch, payload: &CommittedPayload) -> Result<(), VaultError> {
-        batch.put_cf(self.family(PLACES)?, copy_key(payload.index, &payload.commitment.digest), payload.entry().to_vec().encode_to_vec());
+    /// Adds a payload's location, its entry copy, and the links from its session and its owners to a batch.
+    pub(super) fn index(&self, batch: &mut WriteBatch, payload: &CommittedPayload, row: LocationRow) -> Result<(), VaultError> {
+        let (places, digest) = (self.family(PLACES)?, &payload.commitment.digest);
+        let is_linked = |scope: &&ErasureScope| matches!(scope, ErasureScope::Session { .. } | ErasureScope::Owner(_));
+        let links: Vec<_> = payload.scopes().iter().filter(is_linked).map(link_prefix).collect();
+        for link in &links {
+            batch.put_cf(places, link_key(link, payload.index, digest), []);
+        }
+        batch.put_cf(places, location_key(&payload.tenant, payload.index, digest), LocationRow { links, ..row }.encode_to_vec());
+        batch.put_cf(places, copy_key(payload.index, digest), payload.entry().to_vec().encode_to_vec());
         Ok(())
     }
 
-    /// Tells whether [`Self::copy_entries`] has finished.
-    pub(crate) fn has_all_entries(&self) -> bool {
-        self.has_all_entries.load(Ordering::Acquire)
+    /// Tells whether [`Self::backfill`] has finished.
+    #[must_use]
+    pub fn is_backfilled(&self) -> bool {
+        self.is_backfilled.load(Ordering::Acquire)
     }
 
-    /// Backfills some entry copies for payloads stored by release 0.1.0. Writer thread only.
-    pub(crate) fn copy_entries(&self, store: &StateStore) -> Result<(), VaultError> {
-        let taken = self.list_after(self.row(PLACES, &PREFIX)?.unwrap_or(0), COPIES_PER_STEP)?;
+    /// Indexes some payloads that an earlier release stored, and returns whether it made progress. Writer thread only.
+    pub(crate) fn backfill(&self, store: &StateStore) -> Result<bool, VaultError> {
+        if self.is_backfilled() {
+            return Ok(false);
+        }
+        let mut progress = self.store_row()?;
+        let taken = self.list_after(progress.backfilled, COPIES_PER_STEP)?;
+        self.is_backfilled.store(taken.is_empty(), Ordering::Release);
         let size = listing::head(&*store.view())?.size;
         let mut batch = WriteBatch::default();
-        // A crash may have rolled the state back: the next start resumes there.
+        // A crash may have rolled the state back: it resumes when the entries are applied again.
         for (number, index, digest) in taken.iter().take_while(|(_, index, _)| index.0 < size.0) {
-            if self.row::<Vec<u8>>(PLACES, &copy_key(*index, digest))?.is_none()
-                && let Some(payload) = self.entry_in_any_log(store, *index)?.and_then(|entry| CommittedPayload::of(&entry, digest))
+            if let Some(payload) = self.entry_in_any_log(store, *index)?.and_then(|entry| CommittedPayload::of(&entry, digest))
+                && let Some(row) = self.row(PLACES, &location_key(&payload.tenant, *index, digest))?
             {
-                self.copy_entry(&mut batch, &payload)?;
+                self.index(&mut batch, &payload, row)?;
             }
-            batch.put_cf(self.family(PLACES)?, PREFIX, number.encode_to_vec());
+            progress.backfilled = *number;
+            batch.put_cf(self.family(PLACES)?, STORE, progress.encode_to_vec());
         }
-        self.has_all_entries.store(batch.is_empty(), Ordering::Release);
-        if batch.is_empty() { Ok(()) } else { self.write(batch) }
+        if batch.is_empty() { Ok(taken.is_empty()) } else { self.write(batch).map(|()| true) }
     }
 }

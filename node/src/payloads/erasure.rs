@@ -1,41 +1,32 @@
 //! Removes payloads from this disk, by erasure or by expiry.
 //!
-//! An erasure has three stages, and its progress is persisted. First, keys are destroyed in batches, after which none of the subject's
-//! payloads can be decrypted. Second, rows are deleted in bounded steps. Third, another thread compacts the files that contained them, all
-//! ranges at once, so puts never wait for it. The pending-rewrite row stays until no older file remains.
+//! A subject's erasure has three stages, and its progress is persisted. First, keys are destroyed in batches, after which none of the
+//! subject's payloads can be decrypted. Second, rows are deleted in bounded steps. Third, [`Vault::rewrite`] compacts the files that
+//! contained them. Other erasures destroy no key: see [`links`](super::links).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    ops::Range,
-    path::PathBuf,
-    thread,
-    time::{Duration, Instant},
+use std::{collections::BTreeMap, ops::Range};
+
+use proofline_ledger::{
+    CommittedPayload, EntryIndex, ErasureScope, Retention, Store, Subject, UnixNanos,
+    payloads::{self, ScopeErasure},
 };
-
-use proofline_ledger::{CommittedPayload, EntryIndex, Erasure, Retention, Store, Subject, UnixNanos, payloads};
 use prost::Message as _;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, Direction, FlushOptions, IteratorMode, WriteBatch};
+use rocksdb::{Direction, IteratorMode, WriteBatch};
 
 use super::{
     Vault, VaultError,
     rows::{
-        ARRIVALS, ERASED, ErasedRow, ErasureStage, FAMILIES, LocationRow, PAYLOADS, PLACES, REWRITES, RewriteRow, THROUGH, TOTALS,
-        TotalsRow, entry_of, generation, location_key, payload_key, rewrite_key, subject_id, subject_of_rewrite, tenant_prefix,
+        ARRIVALS, ERASED, ErasedRow, ErasureStage, LocationRow, PAYLOADS, PLACES, REWRITES, RewriteRow, THROUGH, TOTALS, TotalsRow,
+        entry_of, generation, link_key, location_key, payload_key, rewrite_key, scope_id, subject_id, subject_of_rewrite, tenant_prefix,
     },
 };
 
 /// Subjects whose keys one step destroys. Each costs a few fsyncs, which block puts.
 const SUBJECTS_PER_STEP: usize = 32;
 /// Rows that one step removes.
-const ROWS_PER_STEP: usize = 256;
+pub(super) const ROWS_PER_STEP: usize = 256;
 /// Bytes of encrypted payloads that one step reads: values are stored with their keys.
 const BYTES_PER_STEP: usize = 16 << 20;
-/// Timeout for the database to delete a file that it replaced.
-const FILE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Polling interval while waiting for that.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// The result of one sweep step over a tenant's payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SweepResult {
@@ -50,13 +41,13 @@ pub struct SweepResult {
 /// The progress of an erasure on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ErasureStatus {
-    /// The newest erasure whose keys were destroyed; 0: none.
+    /// The newest erasure whose payloads can no longer be decrypted here; 0: none.
     pub by: u64,
-    /// When the keys were destroyed.
+    /// When its keys were destroyed, or its rows deleted.
     pub unix_ns: u64,
     /// Keys of the subject that are here now.
     pub keys: u64,
-    /// No file contains data encrypted under those keys any more.
+    /// No file contains its payloads any more.
     pub is_rewritten: bool,
 }
 
@@ -70,21 +61,24 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn destroy_keys(&self, state: &impl Store, now_unix_ns: u64) -> Result<u64, VaultError> {
-        let waiting = payloads::erasures(state, self.through()?, SUBJECTS_PER_STEP)?;
-        let Some(last) = waiting.last() else { return Ok(0) };
-        let mut subjects = BTreeMap::<[u8; 32], &Erasure>::new();
-        for erasure in &waiting {
-            // In the order of the log: the newest counts.
-            subjects.insert(subject_id(&erasure.subject), erasure);
-        }
+        let waiting = payloads::scope_erasures(state, self.through()?, SUBJECTS_PER_STEP)?;
+        let Some((last, _)) = waiting.last() else { return Ok(0) };
+        // In the order of the log: the newest counts.
+        let scopes = waiting.iter().flat_map(|(_, erasures)| erasures).map(|erasure| (scope_id(&erasure.scope), erasure));
+        let scopes: BTreeMap<[u8; 32], &ScopeErasure> = scopes.collect();
+        let (subjects, others): (Vec<_>, Vec<_>) =
+            scopes.into_iter().partition(|(_, erasure)| matches!(erasure.scope, ErasureScope::Subject(_)));
         let mut noted = WriteBatch::default();
         let mut destroyed = WriteBatch::default();
+        for (_, erasure) in others {
+            self.note_linked_erasure(&mut noted, erasure)?;
+        }
         for (id, erasure) in &subjects {
             let done = self.erased(id)?;
             let index = erasure.index.0.max(done.index);
             if done.index < index || done.destroyed_unix_ns == 0 {
-                self.note_erasure(&mut noted, id, index, &erasure.subject.tenant)?;
-                let row = ErasedRow { index, destroyed_unix_ns: now_unix_ns };
+                self.note_erasure(&mut noted, id, index, erasure.scope.tenant())?;
+                let row = ErasedRow { index, destroyed_unix_ns: now_unix_ns, ..ErasedRow::default() };
                 destroyed.put_cf(self.family(ERASED)?, id, row.encode_to_vec());
             }
         }
@@ -92,14 +86,14 @@ impl Vault {
         for (id, erasure) in &subjects {
             self.keys.destroy_before(id, erasure.index.0.max(self.erased(id)?.index))?;
         }
-        destroyed.put_cf(self.family(ERASED)?, THROUGH, last.ordinal.to_be_bytes());
+        destroyed.put_cf(self.family(ERASED)?, THROUGH, last.to_be_bytes());
         self.write(destroyed)?;
         Ok(waiting.len() as u64)
     }
 
     fn note_erasure(&self, batch: &mut WriteBatch, id: &[u8; 32], index: u64, tenant: &str) -> Result<(), VaultError> {
-        batch.put_cf(self.family(ERASED)?, id, ErasedRow { index, destroyed_unix_ns: 0 }.encode_to_vec());
-        let row = RewriteRow { tenant: tenant.to_owned(), index };
+        batch.put_cf(self.family(ERASED)?, id, ErasedRow { index, ..ErasedRow::default() }.encode_to_vec());
+        let row = RewriteRow { tenant: tenant.to_owned(), index, ..RewriteRow::default() };
         batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::DeleteRows, id, 0), row.encode_to_vec());
         Ok(())
     }
@@ -126,55 +120,6 @@ impl Vault {
         }
         self.write(batch)?;
         Ok(true)
-    }
-
-    /// Compacts the files that contain erased rows, once for all pending erasures. Call it from one thread other than the writer. Returns
-    /// `false` if old files still exist, in which case the caller must retry.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
-    pub fn rewrite(&self) -> Result<bool, VaultError> {
-        let waiting = self.rewrites(ErasureStage::RewriteFiles, usize::MAX)?;
-        let Some((key, row)) = waiting.first() else { return Ok(true) };
-        // Rewrite one row so that there is something to flush, which also rotates the write-ahead log.
-        let mut again = WriteBatch::default();
-        again.put_cf(self.family(REWRITES)?, key, row.encode_to_vec());
-        self.write(again)?;
-        let subjects = waiting.iter().filter_map(|(key, row)| Some((subject_of_rewrite(key)?, row.index)));
-        let ranges: Vec<_> = subjects.map(|(id, index)| generation(&id, 0)..generation(&id, index)).collect();
-        let mut old = self.files("log")?;
-        let families = FAMILIES.iter().map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
-        let mut flush = FlushOptions::default();
-        flush.set_wait(true);
-        self.db.flush_cfs_opt(&families, &flush).map_err(|error| VaultError::database("flushing", error))?;
-        let tables = self.tables()?;
-        let has_any = |table: &&SstFile| ranges.iter().any(|range| table.overlaps(&range.start, &range.end));
-        old.extend(tables.iter().filter(has_any).map(|table| table.path.clone()));
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        options.set_exclusive_manual_compaction(false);
-        for range in merge_ranges(&ranges, &tables) {
-            self.db.compact_range_cf_opt(self.family(PAYLOADS)?, Some(range.start), Some(range.end), &options);
-        }
-        // RocksDB does not report whether it compacted, and deletes replaced files a little later.
-        let until = Instant::now() + FILE_REMOVAL_TIMEOUT;
-        while old.iter().any(|path| path.exists()) {
-            if Instant::now() > until {
-                return Ok(false);
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        let mut batch = WriteBatch::default();
-        for (key, _) in &waiting {
-            batch.delete_cf(self.family(REWRITES)?, key);
-        }
-        self.write(batch)?;
-        Ok(true)
-    }
-
-    /// Cancels a running [`Self::rewrite`], along with all other background work of the database.
-    pub fn stop_rewriting(&self) {
-        self.db.cancel_all_background_work(false);
     }
 
     /// Deletes a bounded number of a tenant's expired payloads that are not on hold, starting at the cursor `from`. Writer thread only.
@@ -241,23 +186,33 @@ impl Vault {
         Ok(row.and_then(|row| row.as_slice().try_into().ok().map(u64::from_be_bytes)).unwrap_or(0))
     }
 
-    /// Adds the deletion of some of one tenant's payloads to an atomic batch.
-    pub(super) fn remove(&self, batch: &mut WriteBatch, tenant: &str, removed: &[(EntryIndex, [u8; 32])]) -> Result<(), VaultError> {
-        let mut totals = self.totals_row(tenant)?;
+    /// Adds the deletion of some of one tenant's payloads to an atomic batch, and returns the keys of their encrypted rows.
+    pub(super) fn remove(
+        &self,
+        batch: &mut WriteBatch,
+        tenant: &str,
+        removed: &[(EntryIndex, [u8; 32])],
+    ) -> Result<Vec<Vec<u8>>, VaultError> {
+        let (mut totals, mut sealed) = (self.totals_row(tenant)?, Vec::new());
         for (index, digest) in removed {
             let place_key = location_key(tenant, *index, digest);
             let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else { continue };
-            batch.delete_cf(self.family(PAYLOADS)?, payload_key(&place.subject, place.since, *index, digest));
+            let key = payload_key(&place.subject, place.since, *index, digest);
+            batch.delete_cf(self.family(PAYLOADS)?, &key);
+            sealed.push(key);
+            for link in &place.links {
+                batch.delete_cf(self.family(PLACES)?, link_key(link, *index, digest));
+            }
             batch.delete_cf(self.family(ARRIVALS)?, place.number.to_be_bytes());
             batch.delete_cf(self.family(PLACES)?, &place_key);
             let TotalsRow { payloads, bytes } = totals;
             totals = TotalsRow { payloads: payloads.saturating_sub(1), bytes: bytes.saturating_sub(place.bytes) };
         }
         batch.put_cf(self.family(TOTALS)?, tenant_prefix(tenant), totals.encode_to_vec());
-        Ok(())
+        Ok(sealed)
     }
 
-    fn rewrites(&self, stage: ErasureStage, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
+    pub(super) fn rewrites(&self, stage: ErasureStage, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
         let (from, to) = (rewrite_key(stage, &[0; 32], 0), rewrite_key(stage, &[u8::MAX; 32], u64::MAX));
         let mut found = Vec::new();
         for key in self.keys_in(REWRITES, &from, &to, limit)? {
@@ -282,74 +237,5 @@ impl Vault {
             found.push(key.into_vec());
         }
         Ok((found, true))
-    }
-
-    /// Returns the SST files of the payload column family.
-    fn tables(&self) -> Result<Vec<SstFile>, VaultError> {
-        let live = self.db.live_files().map_err(|error| VaultError::database("listing the files of", error))?;
-        let sealed = live.into_iter().filter(|file| file.column_family_name == PAYLOADS);
-        let of = |file: rocksdb::LiveFile| SstFile {
-            path: self.database().join(file.name.trim_start_matches('/')),
-            first: file.start_key.unwrap_or_default(),
-            last: file.end_key.unwrap_or_default(),
-        };
-        Ok(sealed.map(of).collect())
-    }
-
-    fn files(&self, ending: &str) -> Result<BTreeSet<PathBuf>, VaultError> {
-        let failed = |source| VaultError::File { action: "listing", path: self.database(), source };
-        let paths = fs::read_dir(self.database()).map_err(failed)?.map(|entry| entry.map(|entry| entry.path()).map_err(failed));
-        let is_one = |path: &PathBuf| path.extension().is_some_and(|it| it == ending);
-        paths.filter(|path| path.as_ref().map_or(true, is_one)).collect()
-    }
-}
-
-/// An SST file of encrypted payloads, with its first and last key.
-struct SstFile {
-    path: PathBuf,
-    first: Vec<u8>,
-    last: Vec<u8>,
-}
-
-impl SstFile {
-    /// Returns whether the file's keys overlap a range.
-    fn overlaps(&self, from: &[u8], to: &[u8]) -> bool {
-        self.first.as_slice() < to && from <= self.last.as_slice()
-    }
-}
-
-/// Merges adjacent ranges that overlap the same file, so that it is compacted only once. `ranges` must be sorted.
-fn merge_ranges<'a>(ranges: &'a [Range<Vec<u8>>], tables: &[SstFile]) -> Vec<Range<&'a [u8]>> {
-    let mut joined = Vec::<Range<&[u8]>>::new();
-    for range in ranges {
-        let meets_both = |last: &Range<&[u8]>| {
-            let mut near = tables.iter().filter(|table| table.overlaps(&range.start, &range.end));
-            near.any(|table| table.overlaps(last.start, last.end))
-        };
-        match joined.last_mut().filter(|last| meets_both(last)) {
-            Some(last) => last.end = &range.end,
-            None => joined.push(range.start.as_slice()..range.end.as_slice()),
-        }
-    }
-    joined
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn range(from: u8, to: u8) -> Range<Vec<u8>> {
-        vec![from]..vec![to]
-    }
-
-    #[test]
-    fn ranges_that_meet_one_table_are_written_again_together() {
-        let table = |first, last| SstFile { path: PathBuf::new(), first: vec![first], last: vec![last] };
-        let tables = [table(0, 30), table(40, 60)];
-        let ranges = [range(1, 2), range(5, 6), range(41, 42), range(90, 91)];
-        let together: Vec<_> = merge_ranges(&ranges, &tables).into_iter().map(|it| it.start[0]..it.end[0]).collect();
-        assert_eq!(together, [1..6, 41..42, 90..91]);
-        assert_eq!(merge_ranges(&ranges, &[table(0, 99)]).len(), 1);
-        assert!(tables[0].overlaps(&[30], &[31]) && !tables[0].overlaps(&[31], &[32]), "the last key is in the table");
     }
 }

@@ -3,11 +3,13 @@
 //! Keys are generated locally. They are in no log, snapshot or backup, and no other node has them.
 
 use std::{
+    collections::{BTreeMap, btree_map::Entry},
     ffi::OsString,
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use ring::{
@@ -27,7 +29,7 @@ const MARK_CONTEXT: &str = "proofline/v1 mark of a payload key";
 const STAGED: &str = "new";
 
 /// A key's subject, and the erasure after which it was generated (0 before the first).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeyId {
     pub(super) subject: [u8; 32],
     pub(super) since: u64,
@@ -35,14 +37,38 @@ pub(super) struct KeyId {
 
 /// Encrypts and decrypts the payloads of one subject.
 pub(super) struct SubjectKey {
-    key: LessSafeKey,
+    /// Boxed, so that moving the key leaves no copy behind.
+    key: Box<LessSafeKey>,
     mark: [u8; MARK_BYTES],
+}
+
+/// The keys that one batch has read. It lives no longer than the batch, so no key stays in memory after its file is destroyed.
+#[derive(Default)]
+pub(crate) struct KeyCache(BTreeMap<KeyId, SubjectKey>);
+
+impl KeyCache {
+    /// Like [`SubjectKeyFiles::load`].
+    pub(super) fn load(&mut self, files: &SubjectKeyFiles, id: KeyId) -> Result<Option<&SubjectKey>, VaultError> {
+        Ok(match self.0.entry(id) {
+            Entry::Occupied(cached) => Some(cached.into_mut()),
+            Entry::Vacant(slot) => files.load(id)?.map(|key| &*slot.insert(key)),
+        })
+    }
+
+    /// Returns a key, and generates it if there is none.
+    pub(super) fn load_or_generate(&mut self, files: &SubjectKeyFiles, id: KeyId) -> Result<&SubjectKey, VaultError> {
+        Ok(match self.0.entry(id) {
+            Entry::Occupied(cached) => cached.into_mut(),
+            Entry::Vacant(slot) => slot.insert(files.load(id)?.map_or_else(|| files.generate(id), Ok)?),
+        })
+    }
 }
 
 /// The directory of key files.
 #[derive(Debug)]
 pub(super) struct SubjectKeyFiles {
     root: PathBuf,
+    total: AtomicU64,
 }
 
 impl SubjectKeyFiles {
@@ -50,11 +76,17 @@ impl SubjectKeyFiles {
     pub(super) fn open(root: PathBuf) -> Result<Self, VaultError> {
         let failed = |source| VaultError::File { action: "creating", path: root.clone(), source };
         private_directory(&root).map_err(failed)?;
-        Ok(Self { root })
+        let total = count_files(&root).map_err(|source| VaultError::File { action: "listing", path: root.clone(), source })?;
+        Ok(Self { root, total: AtomicU64::new(total) })
+    }
+
+    /// Returns the number of key files that there should be: those at the start, plus the generated ones, minus the destroyed ones.
+    pub(super) fn total(&self) -> u64 {
+        self.total.load(Ordering::Relaxed)
     }
 
     /// Reads a key; `None` if it was never generated, or was destroyed.
-    pub(super) fn load(&self, id: KeyId) -> Result<Option<SubjectKey>, VaultError> {
+    fn load(&self, id: KeyId) -> Result<Option<SubjectKey>, VaultError> {
         let path = self.path(id);
         match fs::read(&path) {
             Ok(bytes) => {
@@ -67,11 +99,12 @@ impl SubjectKeyFiles {
     }
 
     /// Generates a key. It is durable on return, before anything is encrypted with it.
-    pub(super) fn generate(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
+    fn generate(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
         let path = self.path(id);
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
         SystemRandom::new().fill(&mut bytes[..]).map_err(|_| VaultError::Randomness)?;
         write_private(&path, &bytes[..]).map_err(|source| VaultError::File { action: "writing", path, source })?;
+        self.total.fetch_add(1, Ordering::Relaxed);
         SubjectKey::new(&bytes[..]).ok_or(VaultError::Damaged { what: "a key that was just drawn" })
     }
 
@@ -94,6 +127,8 @@ impl SubjectKeyFiles {
             destroyed += 1;
         }
         if destroyed > 0 {
+            // Only the writer thread changes it.
+            self.total.store(self.total().saturating_sub(destroyed), Ordering::Relaxed);
             durable::sync_directory(&directory).map_err(|source| VaultError::File { action: "syncing", path: directory, source })?;
         }
         Ok(destroyed)
@@ -136,7 +171,7 @@ impl SubjectKeyFiles {
 
 impl SubjectKey {
     fn new(bytes: &[u8]) -> Option<Self> {
-        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes).ok()?);
+        let key = Box::new(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes).ok()?));
         let mark = *blake3::derive_key(MARK_CONTEXT, bytes).first_chunk()?;
         Some(Self { key, mark })
     }
@@ -163,6 +198,25 @@ impl SubjectKey {
         plain.truncate(length);
         Some(plain)
     }
+}
+
+impl Drop for SubjectKey {
+    /// ring does not wipe keys, so this overwrites the expanded key with another.
+    fn drop(&mut self) {
+        if let Ok(blank) = UnboundKey::new(&AES_256_GCM, &[0; KEY_BYTES]) {
+            *self.key = LessSafeKey::new(blank);
+            std::hint::black_box(&self.key);
+        }
+    }
+}
+
+fn count_files(root: &Path) -> io::Result<u64> {
+    let mut count = 0;
+    for entry in fs::read_dir(root)? {
+        let path = entry?.path();
+        count += if path.is_dir() { fs::read_dir(path)?.count() as u64 } else { 0 };
+    }
+    Ok(count)
 }
 
 fn private_directory(path: &Path) -> io::Result<()> {

@@ -2,25 +2,32 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proofline_ledger::{Retention, Store, listing, payloads};
+use proofline_ledger::{Store, listing, payloads};
 
 use super::{Vault, VaultError};
 
 /// Retention policies read per page.
 const TENANTS_PER_PAGE: usize = 256;
-/// Payloads of one tenant scanned per round. The next round continues with the rest.
-const SCANNED_MAX: u64 = 65_536;
+/// Held payloads of one tenant that a round skips; the next round continues from there. Deletions have no limit.
+const SKIPPED_MAX: u64 = 65_536;
 
 /// Pending maintenance work.
 #[derive(Debug, Default)]
 pub struct PayloadMaintenance {
     has_erasures: bool,
     /// Tenants that this round has yet to scan.
-    round: VecDeque<Retention>,
-    scanned: u64,
+    round: VecDeque<TenantSweep>,
     /// Per tenant: the sweep's cursor, and the number of held payloads found so far.
     sweeping: BTreeMap<String, (Option<Vec<u8>>, u64)>,
     held: BTreeMap<String, u64>,
+}
+
+/// A tenant's part of a sweep round.
+#[derive(Debug)]
+struct TenantSweep {
+    tenant: String,
+    deleted: u64,
+    skipped: u64,
 }
 
 /// The result of one maintenance step.
@@ -56,7 +63,7 @@ impl PayloadMaintenance {
             let page = payloads::retentions(state, &after, TENANTS_PER_PAGE)?;
             let Some(last) = page.last() else { return Ok(()) };
             after.clone_from(&last.tenant);
-            self.round.extend(page);
+            self.round.extend(page.into_iter().map(|retention| TenantSweep { tenant: retention.tenant, deleted: 0, skipped: 0 }));
         }
     }
 
@@ -75,29 +82,30 @@ impl PayloadMaintenance {
             self.has_erasures = vault.destroy_keys(state, now_unix_ns)? > 0;
             return Ok(MaintenanceStep::Done);
         }
-        if vault.remove_erased()? {
+        if vault.remove_linked(now_unix_ns)? || vault.remove_erased()? {
             return Ok(MaintenanceStep::RowsGone);
         }
         self.sweep_some(vault, state)
     }
 
     fn sweep_some(&mut self, vault: &Vault, state: &impl Store) -> Result<MaintenanceStep, VaultError> {
-        let Some(retention) = self.round.front() else { return Ok(MaintenanceStep::Nothing) };
-        let (from, before) = self.sweeping.remove(&retention.tenant).unwrap_or_default();
-        let swept = vault.sweep(state, retention, listing::last_committed(state)?, from.as_deref())?;
-        if swept.deleted > 0 {
-            tracing::info!(tenant = retention.tenant, deleted = swept.deleted, "expired payloads were deleted");
-        }
+        let Some(mut turn) = self.round.pop_front() else { return Ok(MaintenanceStep::Nothing) };
+        // A round can take long, and the retention can change meanwhile.
+        let Some(retention) = payloads::retention(state, &turn.tenant)? else { return Ok(MaintenanceStep::Done) };
+        let (from, before) = self.sweeping.remove(&turn.tenant).unwrap_or_default();
+        let swept = vault.sweep(state, &retention, listing::last_committed(state)?, from.as_deref())?;
         let held = before + swept.held;
-        self.scanned += swept.deleted + swept.held;
+        turn.deleted += swept.deleted;
+        turn.skipped += swept.held;
         let is_counted = swept.next.is_none();
         match swept.next {
-            Some(next) => drop(self.sweeping.insert(retention.tenant.clone(), (Some(next), held))),
-            None => drop(self.held.insert(retention.tenant.clone(), held)),
+            Some(next) => drop(self.sweeping.insert(retention.tenant, (Some(next), held))),
+            None => drop(self.held.insert(retention.tenant, held)),
         }
-        if is_counted || self.scanned >= SCANNED_MAX {
-            self.scanned = 0;
-            self.round.pop_front();
+        if !is_counted && turn.skipped < SKIPPED_MAX {
+            self.round.push_back(turn);
+        } else if turn.deleted > 0 {
+            tracing::info!(tenant = turn.tenant, deleted = turn.deleted, "expired payloads were deleted");
         }
         Ok(if is_counted { MaintenanceStep::Counted } else { MaintenanceStep::Done })
     }

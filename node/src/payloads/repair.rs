@@ -1,26 +1,37 @@
 //! Anti-entropy repair: fetches the payloads that this node missed because it was down or is new.
 //!
 //! Each node numbers the payloads it stores. This node keeps a cursor into every other node's list, reads it page by page, and fetches what
-//! it lacks. Cursors are not persisted: after a restart it rescans everything, at one lookup per payload.
+//! it lacks. The cursors are persisted. It rescans everything if key files were lost while it was down.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use proofline_ledger::{CommittedPayload, EntryIndex};
-use proofline_proto::logs;
-use proofline_proto::peer::{HeldPayload, ListPayloadsRequest, PayloadPlace, TakenPayload};
+use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus};
+use proofline_proto::{
+    content::{batch_len, content_bytes},
+    logs,
+    peer::{ListPayloadsRequest, PayloadPlace},
+    v1::PayloadReached,
+};
+use prost::Message as _;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
+use tonic::Code;
 
-use super::{Payloads, PutOutcome, VaultError, writer::RepairCursor};
-use crate::{failure::FailureReporter, raft::peer_client::Peers, storage::state::StateStore};
+use super::{
+    KeyCache, Payloads, PutOutcome, Vault, VaultError, VerifiedPayload, fetch_entry, fetch_from,
+    rows::{PLACES, REPAIR, RepairRow},
+    with_peer_timeout,
+};
+use crate::{
+    failure::FailureReporter,
+    raft::peer_client::Peers,
+    storage::state::{StateDb, StateStore},
+};
 
 /// Interval between polls of the other nodes.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 /// Payloads that one page lists.
 const PAGE: u32 = 256;
-/// Timeout for a request to another node.
-const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The payload repair task.
 pub struct PayloadRepair {
@@ -42,138 +53,160 @@ enum RepairError {
     Fatal(VaultError),
 }
 
+impl From<VaultError> for RepairError {
+    fn from(error: VaultError) -> Self {
+        Self::Fatal(error)
+    }
+}
+
+/// What a payload on another node's list needs.
+enum Need {
+    Nothing,
+    /// Its entry is not applied here yet.
+    Wait,
+    /// Its entry, which is of a log that is not here.
+    Entry(PayloadPlace),
+    Content(Box<CommittedPayload>),
+}
+
 impl PayloadRepair {
     /// Repairs until shutdown, or until the store fails: then the node ends.
     pub async fn run(self, shutdown: CancellationToken) {
-        shutdown.run_until_cancelled(self.work()).await.unwrap_or_default();
+        if let Some(Err(error)) = shutdown.run_until_cancelled(self.work()).await {
+            tracing::error!(%error, "the payload store stopped");
+            self.failures.report((&error).into());
+        }
     }
 
-    async fn work(self) {
-        let mut reached = BTreeMap::<u64, RepairCursor>::new();
+    async fn work(&self) -> Result<(), VaultError> {
+        let mut saved = self.blocking(|vault, _| Ok(vault.row::<RepairRow>(PLACES, REPAIR)?.unwrap_or_default())).await?;
+        let has_all_keys = self.payloads.vault().keys.total() >= saved.keys;
+        let mut reached: BTreeMap<_, _> = saved.cursors.iter().filter(|_| has_all_keys).map(|it| (it.node_id, it.clone())).collect();
         let mut rounds = tokio::time::interval(REPAIR_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
             let members = self.peers.members();
-            reached.retain(|node, _| members.contains_key(node));
-            for node in members.into_keys().filter(|node| *node != self.peers.node_id()) {
-                let followed = self.follow(node, reached.entry(node).or_default()).await;
-                self.payloads.set_repair_cursors(&reached);
-                if let Err(RepairError::Fatal(error)) = followed {
-                    tracing::error!(%error, "the payload store stopped");
-                    self.failures.report((&error).into());
-                    return;
+            reached.retain(|node, _| members.is_empty() || members.contains_key(node));
+            for node_id in members.into_keys().filter(|node| *node != self.peers.node_id()) {
+                let mut has_more = true;
+                while has_more {
+                    let cursor = reached.entry(node_id).or_insert_with(|| PayloadReached { node_id, ..PayloadReached::default() });
+                    has_more = match self.follow(cursor).await {
+                        Ok(has_more) => has_more,
+                        Err(RepairError::RetryLater) => false,
+                        Err(RepairError::Fatal(error)) => return Err(error),
+                    };
+                    let row = RepairRow { cursors: reached.values().cloned().collect(), keys: self.payloads.vault().keys.total() };
+                    self.payloads.set_repair_cursors(row.cursors.clone());
+                    if row != saved {
+                        saved = row.clone();
+                        self.blocking(move |vault, _| save(vault, &row)).await?;
+                    }
                 }
             }
         }
     }
 
-    /// Processes the payloads that a node stored since the last round.
-    async fn follow(&self, node: u64, reached: &mut RepairCursor) -> Result<(), RepairError> {
-        loop {
-            let request = ListPayloadsRequest { after: reached.number, limit: PAGE };
-            let page = with_peer_timeout(self.peers.list_payloads(node, request)).await.map_err(|_| RepairError::RetryLater)?;
-            if page.incarnation != reached.incarnation {
-                let is_first_page = reached.number == 0;
-                *reached = RepairCursor { incarnation: page.incarnation, number: 0 };
-                if !is_first_page {
-                    continue;
-                }
-            }
-            let is_last = page.taken.len() < PAGE as usize;
-            for TakenPayload { number, place: location } in page.taken {
-                if let Some(location) = location {
-                    self.repair(node, location).await?;
-                }
-                reached.number = reached.number.max(number);
-            }
-            if is_last {
-                // Numbers at the end that are gone by now are not listed.
-                reached.number = reached.number.max(page.through);
-                return Ok(());
+    /// Processes the next page of a node's list, and returns whether there is another.
+    async fn follow(&self, cursor: &mut PayloadReached) -> Result<bool, RepairError> {
+        let (node, request) = (cursor.node_id, ListPayloadsRequest { after: cursor.number, limit: PAGE });
+        let page = with_peer_timeout(self.peers.list_payloads(node, request)).await.map_err(|_| RepairError::RetryLater)?;
+        // The other node has a new store, or an older copy of its own.
+        if page.incarnation != cursor.incarnation || (1..cursor.number).contains(&page.through) {
+            cursor.incarnation = page.incarnation;
+            if std::mem::take(&mut cursor.number) != 0 {
+                return Ok(true);
             }
         }
+        let has_more = page.taken.len() >= PAGE as usize;
+        let needs = self.blocking(move |vault, state| {
+            let mut keys = KeyCache::default();
+            let listed = page.taken.into_iter().map(|taken| (taken.number, taken.place.unwrap_or_default()));
+            listed.map(|(number, place)| Ok((number, need(vault, state, &mut keys, place)?))).collect::<Result<Vec<_>, _>>()
+        });
+        let (mut missing, mut through) = (Vec::new(), cursor.number);
+        let mut is_whole = true;
+        for (number, need) in needs.await? {
+            match need {
+                Need::Nothing => (),
+                Need::Content(payload) => missing.push((number, *payload)),
+                Need::Entry(place) => missing.extend(self.with_entry(node, &place).await?.map(|payload| (number, payload))),
+                Need::Wait => {
+                    is_whole = false;
+                    break;
+                }
+            }
+            through = through.max(number);
+        }
+        while !missing.is_empty() {
+            let count = batch_len(missing.iter().map(|(_, payload)| content_bytes(&payload.commitment)));
+            let (numbers, batch): (Vec<_>, _) = missing.drain(..count).unzip();
+            self.fetch(node, batch).await?;
+            cursor.number = numbers.into_iter().fold(cursor.number, u64::max);
+        }
+        // Numbers at the end that are gone by now are not listed.
+        cursor.number = if is_whole && !has_more { through.max(page.through) } else { through };
+        Ok(is_whole && has_more)
     }
 
-    /// Fetches a payload that another node has, unless it is here, or must not be.
-    async fn repair(&self, node: u64, location: PayloadPlace) -> Result<(), RepairError> {
-        let state = self.state.view();
-        let known = self.payloads.vault().entry(&*state, EntryIndex(location.index)).map_err(RepairError::Fatal)?;
-        let lacks_entry = known.is_none();
-        let entry = match known {
-            Some(entry) => entry,
-            // An entry that is not here yet will be.
-            None if logs::log_of(location.index) >= state.log() => return Err(RepairError::RetryLater),
-            None => match fetch_entry(&self.peers, node, &location).await.map_err(|_| RepairError::RetryLater)? {
-                Some(entry) => entry,
-                None => return Ok(()),
-            },
-        };
-        let payload = CommittedPayload::of(&entry, &location.digest).ok_or(RepairError::RetryLater)?;
-        if (!lacks_entry && self.payloads.vault().has(&payload).map_err(RepairError::Fatal)?) || self.is_unwanted(&payload)? {
-            return Ok(());
-        }
-        if self.payloads.vault().available_bytes().map_err(RepairError::Fatal)? <= payload.commitment.size_bytes {
+    /// Fetches the entry of a payload; `None` if the payload is gone or must not be stored.
+    async fn with_entry(&self, node: u64, place: &PayloadPlace) -> Result<Option<CommittedPayload>, RepairError> {
+        let entry = fetch_entry(&self.peers, node, place).await.map_err(|_| RepairError::RetryLater)?;
+        let Some(payload) = entry.and_then(|entry| CommittedPayload::of(&entry, &place.digest)) else { return Ok(None) };
+        Ok(self.blocking(move |_, state| Ok(is_wanted(state, &payload)?.then_some(payload))).await?)
+    }
+
+    /// Fetches a batch and stores it. What arrived is kept even if the rest must be retried.
+    async fn fetch(&self, node: u64, batch: Vec<CommittedPayload>) -> Result<(), RepairError> {
+        if self.payloads.vault().available_bytes()? <= batch.first().map_or(0, |payload| content_bytes(&payload.commitment)) {
             return Err(RepairError::RetryLater);
         }
-        let index = payload.index.0;
-        match fetch(&self.peers, node, &payload).await {
-            Ok(Some((salt, content))) => match self.payloads.put(payload, salt, content).await {
-                Ok(PutOutcome::Kept | PutOutcome::Erased(_) | PutOutcome::Expired | PutOutcome::NoSubject) => Ok(()),
-                // The disk filled up meanwhile.
-                Ok(PutOutcome::Full) => Err(RepairError::RetryLater),
-                Err(error) => Err(RepairError::Fatal(error)),
-            },
-            // The other node no longer has it.
-            Ok(None) => Ok(()),
-            // The other node cannot read it. Others may, and later payloads must not be blocked.
-            Err(status) if status.code() == Code::DataLoss => {
-                tracing::error!(node, entry = index, reason = status.message(), "another node cannot read a payload that it accepted");
-                Ok(())
+        let (mut arrived, mut is_complete) = (Vec::new(), true);
+        for (fetched, committed) in fetch_from(&self.peers, node, &batch).await.into_iter().zip(batch) {
+            match fetched {
+                Ok(Some(plain)) => arrived.push(VerifiedPayload { committed, plain }),
+                // The other node no longer has it.
+                Ok(None) => (),
+                // The other node cannot read it. Others may, and later payloads must not be blocked.
+                Err(status) if status.code() == Code::DataLoss => {
+                    tracing::error!(
+                        node,
+                        entry = committed.index.0,
+                        reason = status.message(),
+                        "another node cannot read a payload that it accepted"
+                    );
+                }
+                Err(_) => is_complete = false,
             }
-            Err(_) => Err(RepairError::RetryLater),
         }
+        let is_full = self.payloads.put_all(arrived).await?.contains(&PutOutcome::Full);
+        if is_complete && !is_full { Ok(()) } else { Err(RepairError::RetryLater) }
     }
 
-    fn is_unwanted(&self, payload: &CommittedPayload) -> Result<bool, RepairError> {
-        let state = self.state.view();
-        let broken = |fault: proofline_ledger::StoreFault| RepairError::Fatal(fault.into());
-        let is_past = payload.standing(&*state).map_err(broken)? == proofline_ledger::RetentionStatus::Past;
-        Ok(is_past || payload.subject.is_none() || payload.erased(&*state).map_err(broken)?.is_some())
-    }
-}
-
-/// Fetches salt and content from another node and verifies them; `None` if it lacks them or returns wrong data.
-///
-/// # Errors
-/// A status when the node does not respond.
-pub(crate) async fn fetch(peers: &Peers, node: u64, payload: &CommittedPayload) -> Result<Option<(Vec<u8>, Vec<u8>)>, Status> {
-    let location = PayloadPlace { index: payload.index.0, digest: payload.commitment.digest.clone() };
-    match with_peer_timeout(peers.fetch_payload(node, location)).await {
-        Ok(HeldPayload { salt, content, .. }) => match payload.check(&salt, &content) {
-            Ok(()) => Ok(Some((salt, content))),
-            Err(wrong) => {
-                tracing::error!(node, entry = payload.index.0, %wrong, "another node sent a wrong payload");
-                Ok(None)
-            }
-        },
-        Err(status) if status.code() == Code::NotFound => Ok(None),
-        Err(status) => Err(status),
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Vault, &StateDb) -> Result<T, VaultError> + Send + 'static,
+    ) -> Result<T, VaultError> {
+        let (vault, state) = (Arc::clone(self.payloads.vault()), self.state.view());
+        tokio::task::spawn_blocking(move || work(&vault, &state)).await.map_err(|_| VaultError::Stopped)?
     }
 }
 
-/// Fetches the entry of a payload of an ended log from another node; `None` when it has no such payload.
-pub(crate) async fn fetch_entry(peers: &Peers, node: u64, location: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
-    let is_there = |entry: &Vec<u8>| CommittedPayload::of(entry, &location.digest).is_some_and(|payload| payload.index.0 == location.index);
-    match with_peer_timeout(peers.fetch_payload(node, location.clone())).await {
-        Ok(held) => Ok(Some(held.entry).filter(is_there)),
-        Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => Ok(None),
-        Err(status) => Err(status),
-    }
+fn need(vault: &Vault, state: &StateDb, keys: &mut KeyCache, place: PayloadPlace) -> Result<Need, VaultError> {
+    let Some(entry) = vault.entry(state, EntryIndex(place.index))? else {
+        return Ok(if logs::log_of(place.index) >= state.log() { Need::Wait } else { Need::Entry(place) });
+    };
+    let Some(payload) = CommittedPayload::of(&entry, &place.digest) else { return Ok(Need::Wait) };
+    let is_missing = vault.locate(keys, &payload)?.is_none();
+    Ok(if is_missing && is_wanted(state, &payload)? { Need::Content(Box::new(payload)) } else { Need::Nothing })
 }
 
-/// Applies the peer timeout to a request.
-pub(crate) async fn with_peer_timeout<T>(request: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", PEER_TIMEOUT.as_secs()));
-    tokio::time::timeout(PEER_TIMEOUT, request).await.map_err(late)?
+fn is_wanted(state: &StateDb, payload: &CommittedPayload) -> Result<bool, VaultError> {
+    Ok(payload.subject.is_some() && payload.standing(state)? != RetentionStatus::Past && payload.erased_by(state)?.is_none())
+}
+
+/// Not synced: the payloads that it counts are durable already, and a crash only repeats some lookups.
+fn save(vault: &Vault, row: &RepairRow) -> Result<(), VaultError> {
+    vault.db.put_cf(vault.family(PLACES)?, REPAIR, row.encode_to_vec()).map_err(|error| VaultError::database("writing", error))
 }

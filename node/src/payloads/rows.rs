@@ -1,6 +1,6 @@
 //! The rows of the payload store, and their keys. Integers are big-endian.
 
-use proofline_ledger::{CommittedPayload, EntryIndex, Subject};
+use proofline_ledger::{CommittedPayload, EntryIndex, ErasureScope, Subject};
 use prost::Message;
 
 /// Encrypted payloads, grouped by subject.
@@ -9,7 +9,7 @@ pub(super) const PAYLOADS: &str = "payloads";
 pub(super) const PLACES: &str = "places";
 /// Index of stored payloads in arrival order.
 pub(super) const ARRIVALS: &str = "arrivals";
-/// Erasures that were carried out, by subject.
+/// Erasures that were carried out, by scope.
 pub(super) const ERASED: &str = "erased";
 /// Per-tenant totals.
 pub(super) const TOTALS: &str = "totals";
@@ -18,6 +18,18 @@ pub(super) const REWRITES: &str = "rewrites";
 pub(super) const FAMILIES: [&str; 6] = [PAYLOADS, PLACES, ARRIVALS, ERASED, TOTALS, REWRITES];
 /// Under this key [`ERASED`] has the ordinal through which every erasure was carried out.
 pub(super) const THROUGH: &[u8] = b"through";
+
+// More rows of [`PLACES`], under prefixes that no tenant has: release 0.1.0 could not open a store with another column family.
+/// Begins the keys of entry copies.
+pub(super) const COPY_PREFIX: [u8; 2] = [0xff, 0xff];
+/// Begins the keys of links.
+const LINK_PREFIX: [u8; 2] = [0xff, 0xfe];
+/// The key of the [`StoreRow`].
+pub(super) const STORE: &[u8] = &[0xff, 0xfd, 0];
+/// The key of the [`RepairRow`].
+pub(super) const REPAIR: &[u8] = &[0xff, 0xfd, 1];
+
+const ID_CONTEXT: &str = "proofline/v1 payload subject";
 
 /// The plaintext. It includes the salt, so that destroying the key destroys the salt too.
 #[derive(Clone, PartialEq, Message)]
@@ -43,6 +55,33 @@ pub(super) struct LocationRow {
     /// Fingerprint of the encryption key. Reveals nothing about the key.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) key_mark: Vec<u8>,
+    /// The key prefixes of its links.
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    pub(super) links: Vec<Vec<u8>>,
+}
+
+/// The store's numbering.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StoreRow {
+    /// Distinguishes this store's sequence numbers from those of any other.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) incarnation: Vec<u8>,
+    /// No number up to this one is used again.
+    #[prost(uint64, tag = "2")]
+    pub(super) last_number: u64,
+    /// The payloads up to this number have their entry copies and links.
+    #[prost(uint64, tag = "3")]
+    pub(super) backfilled: u64,
+}
+
+/// How far repair has come.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct RepairRow {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) cursors: Vec<proofline_proto::v1::PayloadReached>,
+    /// The number of key files at the time.
+    #[prost(uint64, tag = "2")]
+    pub(super) keys: u64,
 }
 
 /// A row of [`ARRIVALS`].
@@ -62,6 +101,18 @@ pub(super) struct ErasedRow {
     /// 0 while it is being carried out.
     #[prost(uint64, tag = "2")]
     pub(super) destroyed_unix_ns: u64,
+    /// The first entry that it covers.
+    #[prost(uint64, tag = "3")]
+    pub(super) from_index: u64,
+    /// The entry after the last one that it covers, if that is later than `index`.
+    #[prost(uint64, tag = "4")]
+    pub(super) to_index: u64,
+}
+
+impl ErasedRow {
+    pub(super) fn covers(&self, entry: EntryIndex) -> bool {
+        (self.from_index..self.to_index.max(self.index)).contains(&entry.0)
+    }
 }
 
 /// A row of [`REWRITES`].
@@ -72,6 +123,15 @@ pub(super) struct RewriteRow {
     /// The erasure: keys from before it are destroyed.
     #[prost(uint64, tag = "2")]
     pub(super) index: u64,
+    /// For [`ErasureStage::DeleteLinked`], the keys of [`PLACES`] that are left to visit; for [`ErasureStage::RewriteRange`], the keys of
+    /// [`PAYLOADS`] to compact.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(super) from: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) to: Vec<u8>,
+    /// If set, only payloads with this digest are deleted.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(super) digest: Vec<u8>,
 }
 
 /// The pending stage of an erasure.
@@ -82,6 +142,10 @@ pub(super) enum ErasureStage {
     DeleteRows = 0,
     /// The files that contained them must be compacted. One row per erasure, so the rewriter deletes only the rows it has seen.
     RewriteFiles = 1,
+    /// The rows of a scope other than a subject must be deleted. One row per scope.
+    DeleteLinked = 2,
+    /// The files that contained such rows must be compacted. One row per key range.
+    RewriteRange = 3,
 }
 
 /// A row of [`TOTALS`].
@@ -93,9 +157,23 @@ pub(super) struct TotalsRow {
     pub(super) bytes: u64,
 }
 
-/// Derives a subject's on-disk id, so that file names do not reveal pseudonyms.
+/// Derives a scope's on-disk id, so that file names do not reveal pseudonyms.
+pub(super) fn scope_id(scope: &ErasureScope) -> [u8; 32] {
+    blake3::derive_key(ID_CONTEXT, &scope.key())
+}
+
+/// The same for [`ErasureScope::Subject`].
 pub(super) fn subject_id(subject: &Subject) -> [u8; 32] {
-    blake3::derive_key("proofline/v1 payload subject", &subject.key())
+    blake3::derive_key(ID_CONTEXT, &subject.key())
+}
+
+/// Returns the key prefix of the links from a session or an owner to its payloads.
+pub(super) fn link_prefix(scope: &ErasureScope) -> Vec<u8> {
+    LINK_PREFIX.into_iter().chain(scope_id(scope).into_iter().take(16)).collect()
+}
+
+pub(super) fn link_key(prefix: &[u8], index: EntryIndex, digest: &[u8]) -> Vec<u8> {
+    [prefix, &index.0.to_be_bytes(), digest].concat()
 }
 
 pub(super) fn rewrite_key(waiting: ErasureStage, subject: &[u8; 32], index: u64) -> Vec<u8> {

@@ -1,26 +1,24 @@
 //! Payloads on this node's disk, encrypted under their subjects' keys.
-//!
-//! Invariants: a payload is written only after its key is durable; a key destroyed by an erasure is never regenerated; a payload whose
-//! entry precedes its subject's erasure is never accepted, however far this node's state has advanced.
 
 use std::{
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus, Store, payloads};
+use proofline_ledger::{CommittedPayload, EntryIndex, Store, payloads};
 use prost::Message;
+use ring::rand::{SecureRandom as _, SystemRandom};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode, Options, WriteBatch, WriteOptions,
 };
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroizing;
 
 use super::{
     DiskReserve, VaultError,
-    keys::{KeyId, SubjectKey, SubjectKeyFiles},
+    keys::{KeyCache, KeyId, SubjectKey, SubjectKeyFiles},
     rows::{
-        ARRIVALS, ArrivalRow, ERASED, FAMILIES, LocationRow, PAYLOADS, PLACES, PlainRow, TOTALS, TotalsRow, entry_of, location_key,
-        payload_key, seal_context, subject_id, tenant_prefix,
+        ARRIVALS, ArrivalRow, ERASED, FAMILIES, LocationRow, PAYLOADS, PLACES, PlainRow, STORE, StoreRow, TOTALS, TotalsRow, entry_of,
+        location_key, payload_key, seal_context, tenant_prefix,
     },
 };
 use crate::storage::sst::{self, Filter};
@@ -38,21 +36,6 @@ const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 const LEVEL_ZERO_TRIGGERS: [i32; 2] = [200, 400];
 /// Expired payloads leave the SST files within this time.
 const PERIODIC_COMPACTION_S: u64 = 7 * 86_400;
-
-/// The outcome of storing a payload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PutOutcome {
-    /// It is on the disk now, or was before.
-    Kept,
-    /// Its subject was erased by a later entry.
-    Erased(EntryIndex),
-    /// It is past its tenant's retention.
-    Expired,
-    /// Its entry names no subject.
-    NoSubject,
-    /// Storing it would use the disk's reserve.
-    Full,
-}
 
 /// A decrypted payload.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,8 +61,9 @@ pub struct PayloadTotals {
 pub struct Vault {
     pub(super) db: DB,
     pub(super) keys: SubjectKeyFiles,
-    last_number: AtomicU64,
-    pub(super) has_all_entries: AtomicBool,
+    pub(super) last_number: AtomicU64,
+    pub(super) is_backfilled: AtomicBool,
+    incarnation: Vec<u8>,
     synced: WriteOptions,
     root: PathBuf,
     reserve: DiskReserve,
@@ -104,83 +88,30 @@ impl Vault {
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         let (keys, root) = (SubjectKeyFiles::open(root.join("keys"))?, root.to_owned());
-        let vault = Self { db, keys, last_number: AtomicU64::new(0), has_all_entries: AtomicBool::new(false), synced, root, reserve };
+        let (last_number, is_backfilled) = (AtomicU64::new(0), AtomicBool::new(false));
+        let mut vault = Self { db, keys, last_number, is_backfilled, incarnation: Vec::new(), synced, root, reserve };
         let last = vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().transpose();
         let last = last.map_err(|error| VaultError::database("reading", error))?;
         let last = last.map(|(key, _)| key.first_chunk::<8>().copied().ok_or(VaultError::Damaged { what: "the order of payloads" }));
         let last = last.transpose()?.map(u64::from_be_bytes);
-        vault.last_number.store(last.unwrap_or(0), Ordering::Release);
+        let mut store = vault.store_row()?;
+        if store.incarnation.is_empty() {
+            store.incarnation = vec![0; 16];
+            SystemRandom::new().fill(&mut store.incarnation).map_err(|_| VaultError::Randomness)?;
+            let mut batch = WriteBatch::default();
+            batch.put_cf(vault.family(PLACES)?, STORE, store.encode_to_vec());
+            vault.write(batch)?;
+        }
+        vault.last_number.store(last.unwrap_or(0).max(store.last_number), Ordering::Release);
+        vault.is_backfilled.store(store.backfilled >= last.unwrap_or(0), Ordering::Release);
+        vault.incarnation = store.incarnation;
         Ok(vault)
     }
 
-    /// Stores a payload that was checked against its commitment. Writer thread only.
-    ///
-    /// On return of [`PutOutcome::Kept`]: it is durable.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk or the state fails.
-    pub fn put(&self, state: &impl Store, payload: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<PutOutcome, VaultError> {
-        let Some(subject) = &payload.subject else { return Ok(PutOutcome::NoSubject) };
-        let id = subject_id(subject);
-        let known = payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0);
-        let since = known.max(self.erased(&id)?.index);
-        if since > payload.index.0 {
-            return Ok(PutOutcome::Erased(EntryIndex(since)));
-        }
-        if payload.standing(state)? == RetentionStatus::Past {
-            return Ok(PutOutcome::Expired);
-        }
-        let place = location_key(&payload.tenant, payload.index, &payload.commitment.digest);
-        if self.row::<LocationRow>(PLACES, &place)?.is_some() {
-            match self.get(payload) {
-                Ok(Some(_)) if self.entry(state, payload.index)?.is_some() => return Ok(PutOutcome::Kept),
-                Ok(Some(_)) => {
-                    let mut batch = WriteBatch::default();
-                    self.copy_entry(&mut batch, payload)?;
-                    return self.write(batch).map(|()| PutOutcome::Kept);
-                }
-                // Its key or its bytes are gone: replace it with the new upload.
-                Ok(None) => self.clear(payload)?,
-                Err(error) if error.is_damage() => self.clear(payload)?,
-                Err(error) => return Err(error),
-            }
-        }
-        if self.available_bytes()? <= content.len() as u64 {
-            return Ok(PutOutcome::Full);
-        }
-        let key_id = KeyId { subject: id, since };
-        let key = match self.keys.load(key_id)? {
-            Some(key) => key,
-            None => self.keys.generate(key_id)?,
-        };
-        let mut row = PlainRow { salt: salt.to_vec(), content: content.to_vec() };
-        let mut plain = Zeroizing::new(row.encode_to_vec());
-        row.content.zeroize();
-        let sealed = key.seal(&seal_context(payload, &id), &mut plain)?;
-        let number = self.last_number() + 1;
-        let digest = &payload.commitment.digest;
-        let mut batch = WriteBatch::default();
-        batch.put_cf(self.family(PAYLOADS)?, payload_key(&id, since, payload.index, digest), sealed);
-        let row = LocationRow { subject: id.to_vec(), since, number, bytes: content.len() as u64, key_mark: key.mark().to_vec() };
-        batch.put_cf(self.family(PLACES)?, &place, row.encode_to_vec());
-        self.copy_entry(&mut batch, payload)?;
-        let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone() };
-        batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
-        let totals = self.totals_row(&payload.tenant)?;
-        let totals = TotalsRow { payloads: totals.payloads + 1, bytes: totals.bytes + row.bytes };
-        batch.put_cf(self.family(TOTALS)?, tenant_prefix(&payload.tenant), totals.encode_to_vec());
-        self.write(batch)?;
-        // Only after the write, so that a reader who lists up to this number finds the payload.
-        self.last_number.store(number, Ordering::Release);
-        Ok(PutOutcome::Kept)
-    }
-
-    /// Removes the remains of a payload that cannot be decrypted.
-    fn clear(&self, payload: &CommittedPayload) -> Result<(), VaultError> {
-        let digest = payload.commitment.digest.as_slice().try_into();
-        let mut batch = WriteBatch::default();
-        self.remove(&mut batch, &payload.tenant, &[(payload.index, digest.map_err(|_| VaultError::Damaged { what: PLACES })?)])?;
-        self.write(batch)
+    /// Returns the id that distinguishes this store's sequence numbers from those of any other.
+    #[must_use]
+    pub fn incarnation(&self) -> &[u8] {
+        &self.incarnation
     }
 
     /// Returns the disk space available for payloads, in bytes.
@@ -196,7 +127,12 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails, or decryption does.
     pub fn get(&self, payload: &CommittedPayload) -> Result<Option<DecryptedPayload>, VaultError> {
-        let Some((place, key)) = self.locate(payload)? else { return Ok(None) };
+        self.get_with(&mut KeyCache::default(), payload)
+    }
+
+    /// Like [`Self::get`], for one of many payloads.
+    pub(crate) fn get_with(&self, keys: &mut KeyCache, payload: &CommittedPayload) -> Result<Option<DecryptedPayload>, VaultError> {
+        let Some((place, key)) = self.locate(keys, payload)? else { return Ok(None) };
         let damaged = VaultError::Damaged { what: "a payload" };
         let row = payload_key(&place.subject, place.since, payload.index, &payload.commitment.digest);
         let sealed = self.db.get_cf(self.family(PAYLOADS)?, row).map_err(|error| VaultError::database("reading", error))?;
@@ -212,19 +148,23 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn has(&self, payload: &CommittedPayload) -> Result<bool, VaultError> {
-        Ok(self.locate(payload)?.is_some())
+        Ok(self.locate(&mut KeyCache::default(), payload)?.is_some())
     }
 
     /// Finds a payload's location and key. The payload counts as missing if its key is gone, or was regenerated after a loss.
-    fn locate(&self, payload: &CommittedPayload) -> Result<Option<(LocationRow, SubjectKey)>, VaultError> {
+    pub(super) fn locate<'k>(
+        &self,
+        keys: &'k mut KeyCache,
+        payload: &CommittedPayload,
+    ) -> Result<Option<(LocationRow, &'k SubjectKey)>, VaultError> {
         let Some(place) = self.row::<LocationRow>(PLACES, &location_key(&payload.tenant, payload.index, &payload.commitment.digest))?
         else {
             return Ok(None);
         };
         let Ok(subject) = place.subject.as_slice().try_into() else { return Err(VaultError::Damaged { what: PLACES }) };
-        let key = self.keys.load(KeyId { subject, since: place.since })?;
+        let key = keys.load(&self.keys, KeyId { subject, since: place.since })?;
         // Rows of an earlier version have no fingerprint: a wrong key is only detected on decryption.
-        let is_its_own = |key: &SubjectKey| place.key_mark.is_empty() || key.mark() == place.key_mark;
+        let is_its_own = |key: &&SubjectKey| place.key_mark.is_empty() || key.mark() == place.key_mark;
         Ok(key.filter(is_its_own).map(|key| (place, key)))
     }
 
@@ -260,6 +200,32 @@ impl Vault {
         let last = [&first[..], &[u8::MAX; 41]].concat();
         let oldest = self.keys_in(PLACES, &first, &last, 1)?.first().and_then(|key| entry_of(key)).map(|(index, _)| index);
         Ok(PayloadTotals { payloads, bytes, oldest })
+    }
+
+    /// Lists at most `limit` tenants that have payloads here, and no retention.
+    ///
+    /// # Errors
+    /// [`VaultError`] when the disk or the state fails.
+    pub fn tenants_without_retention(&self, state: &impl Store, limit: usize) -> Result<Vec<String>, VaultError> {
+        let mut found = Vec::new();
+        for row in self.db.iterator_cf(self.family(TOTALS)?, IteratorMode::Start) {
+            let (key, value) = row.map_err(|error| VaultError::database("reading", error))?;
+            let tenant = key.get(2..).and_then(|tenant| str::from_utf8(tenant).ok());
+            let (Some(tenant), Ok(totals)) = (tenant, TotalsRow::decode(&value[..])) else {
+                return Err(VaultError::Damaged { what: TOTALS });
+            };
+            if found.len() == limit {
+                break;
+            }
+            if totals.payloads > 0 && payloads::retention(state, tenant)?.is_none() {
+                found.push(tenant.to_owned());
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn store_row(&self) -> Result<StoreRow, VaultError> {
+        Ok(self.row(PLACES, STORE)?.unwrap_or_default())
     }
 
     pub(super) fn database(&self) -> PathBuf {

@@ -13,23 +13,21 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proofline_ledger::CommittedPayload;
-use proofline_proto::v1;
-use ring::rand::{SecureRandom as _, SystemRandom};
+use proofline_proto::{content::PAYLOAD_BATCH_MAX, v1};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch},
     time::{Instant, MissedTickBehavior},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, vault::Vault};
+use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, VerifiedPayload, approval_quota::ApprovalQuota, vault::Vault};
 use crate::{
     failure::FailureReporter,
     raft::{clock_guard::unix_ns, replica::Progress},
     storage::state::StateStore,
 };
 
-/// Concurrency limit for client payloads: each holds its content in memory.
+/// Concurrency limit for client requests: each holds its content in memory.
 const CLIENTS_MAX: usize = 16;
 /// The same for other nodes.
 const NODES_MAX: usize = 16;
@@ -37,9 +35,14 @@ const NODES_MAX: usize = 16;
 const QUEUE_CAPACITY: usize = 64;
 /// Interval between sweeps for expired payloads.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// A write takes no further request once it has this many bytes of content.
+const WRITE_BYTES_MAX: usize = 8 << 20;
+
+/// Payloads to store, and who waits for their outcomes.
+type PutRequest = (Vec<VerifiedPayload>, oneshot::Sender<Vec<PutOutcome>>);
 
 enum WriterRequest {
-    Put { payload: Box<CommittedPayload>, salt: Vec<u8>, content: Vec<u8>, done: oneshot::Sender<Result<PutOutcome, VaultError>> },
+    Put(PutRequest),
     CatchUp,
     Sweep,
 }
@@ -52,17 +55,8 @@ pub struct Payloads {
     clients: Arc<Semaphore>,
     nodes: Arc<Semaphore>,
     held: Arc<ArcSwap<BTreeMap<String, u64>>>,
-    incarnation: [u8; 16],
-    repair_cursors: Arc<ArcSwap<BTreeMap<u64, RepairCursor>>>,
-}
-
-/// How far this node has scanned another node's payload list.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct RepairCursor {
-    /// The incarnation that the other node's sequence numbers belong to.
-    pub(super) incarnation: Vec<u8>,
-    /// Payloads up to this number are stored here, or are not wanted.
-    pub(super) number: u64,
+    approval_quota: Arc<ApprovalQuota>,
+    repair_cursors: Arc<ArcSwap<Vec<v1::PayloadReached>>>,
 }
 
 /// The store's single writer, before its thread starts.
@@ -98,7 +92,7 @@ impl PayloadWriter {
             clients: Arc::new(Semaphore::new(CLIENTS_MAX)),
             nodes: Arc::new(Semaphore::new(NODES_MAX)),
             held: Arc::clone(&held),
-            incarnation: incarnation()?,
+            approval_quota: Arc::default(),
             repair_cursors: Arc::default(),
         };
         Ok((Self { vault, state, requests, failures, chores: PayloadMaintenance::default(), held }, payloads))
@@ -122,46 +116,69 @@ impl PayloadWriter {
         }
     }
 
-    /// Puts have priority. One maintenance step runs between two puts, and steps continue while the queue is empty.
+    /// Puts have priority, and all that wait share one write. After it come as many maintenance steps as it had full batches, and at least
+    /// one, so that deletion keeps up. Steps continue while the queue is empty.
     fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
         // What was removed before this process began may still be in files.
         rewriter.wake();
         let mut step = MaintenanceStep::Done;
         loop {
-            let request = match self.requests.try_recv() {
+            let mut request = match self.requests.try_recv() {
                 Err(TryRecvError::Empty) if step == MaintenanceStep::Nothing => {
                     self.requests.blocking_recv().ok_or(TryRecvError::Disconnected)
                 }
                 other => other,
             };
-            match request {
-                Ok(WriterRequest::Sweep) => {
-                    self.chores.sweep(&*self.state.view())?;
-                    rewriter.wake();
+            let (mut puts, mut bytes) = (Vec::new(), 0);
+            loop {
+                match request {
+                    Ok(WriterRequest::Sweep) => {
+                        self.chores.sweep(&*self.state.view())?;
+                        rewriter.wake();
+                    }
+                    Ok(WriterRequest::CatchUp) => self.chores.erase(),
+                    Ok(WriterRequest::Put(put)) => {
+                        bytes += put.0.iter().map(|payload| payload.plain.content.len()).sum::<usize>();
+                        puts.push(put);
+                    }
+                    Err(TryRecvError::Disconnected) if puts.is_empty() => return Ok(()),
+                    Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
                 }
-                Ok(WriterRequest::CatchUp) => self.chores.erase(),
-                Ok(WriterRequest::Put { payload: of, salt, content, done }) => {
-                    let content = zeroize::Zeroizing::new(content);
-                    let put = self.vault.put(&*self.state.view(), &of, &salt, &content)?;
-                    // The caller may be gone.
-                    drop(done.send(Ok(put)));
+                if bytes >= WRITE_BYTES_MAX || puts.len() >= QUEUE_CAPACITY {
+                    break;
                 }
-                Err(TryRecvError::Empty) => (),
-                Err(TryRecvError::Disconnected) => return Ok(()),
+                request = self.requests.try_recv();
             }
-            let before = step;
-            step = self.chores.step(&self.vault, &*self.state.view(), unix_ns())?;
-            if before == MaintenanceStep::RowsGone && step != MaintenanceStep::RowsGone {
-                rewriter.wake();
-            }
-            if step == MaintenanceStep::Nothing && !self.vault.has_all_entries() {
-                self.vault.copy_entries(&self.state)?;
-                step = MaintenanceStep::Done;
-            }
-            if step == MaintenanceStep::Counted {
-                self.held.store(Arc::new(self.chores.held().clone()));
+            for _ in 0..=self.put_all(puts)? / PAYLOAD_BATCH_MAX {
+                step = self.maintain(rewriter, step)?;
             }
         }
+    }
+
+    /// Returns the number of payloads.
+    fn put_all(&self, puts: Vec<PutRequest>) -> Result<usize, VaultError> {
+        if puts.is_empty() {
+            return Ok(0);
+        }
+        let outcomes = self.vault.put_all(&*self.state.view(), puts.iter().flat_map(|(payloads, _)| payloads))?;
+        let mut rest = outcomes.iter().copied();
+        for (payloads, done) in puts {
+            // The caller may be gone.
+            drop(done.send(rest.by_ref().take(payloads.len()).collect()));
+        }
+        Ok(outcomes.len())
+    }
+
+    fn maintain(&mut self, rewriter: &Rewriter, before: MaintenanceStep) -> Result<MaintenanceStep, VaultError> {
+        let step = self.chores.step(&self.vault, &*self.state.view(), unix_ns())?;
+        if before == MaintenanceStep::RowsGone && step != MaintenanceStep::RowsGone {
+            rewriter.wake();
+        }
+        if step == MaintenanceStep::Counted {
+            self.held.store(Arc::new(self.chores.held().clone()));
+        }
+        let has_backfilled = self.vault.backfill(&self.state)?;
+        Ok(if step == MaintenanceStep::Nothing && has_backfilled { MaintenanceStep::Done } else { step })
     }
 }
 
@@ -208,12 +225,6 @@ impl Rewriter {
     }
 }
 
-fn incarnation() -> Result<[u8; 16], VaultError> {
-    let mut drawn = [0; 16];
-    SystemRandom::new().fill(&mut drawn).map_err(|_| VaultError::Randomness)?;
-    Ok(drawn)
-}
-
 impl Payloads {
     /// Returns the store, for reading.
     #[must_use]
@@ -221,50 +232,45 @@ impl Payloads {
         &self.vault
     }
 
-    /// Returns the id that distinguishes this process's sequence numbers from those of other processes.
-    #[must_use]
-    pub fn incarnation(&self) -> [u8; 16] {
-        self.incarnation
+    pub(crate) fn approval_quota(&self) -> &ApprovalQuota {
+        &self.approval_quota
     }
 
     /// Publishes how far this node has scanned the other nodes' payload lists.
-    pub(super) fn set_repair_cursors(&self, reached: &BTreeMap<u64, RepairCursor>) {
-        self.repair_cursors.store(Arc::new(reached.clone()));
+    pub(super) fn set_repair_cursors(&self, reached: Vec<v1::PayloadReached>) {
+        self.repair_cursors.store(Arc::new(reached));
     }
 
     /// Returns this node's last sequence number, and its repair cursor for each other node.
     #[must_use]
     pub fn progress(&self) -> v1::PayloadProgress {
-        let of = |(node_id, reached): (&u64, &RepairCursor)| v1::PayloadReached {
-            node_id: *node_id,
-            incarnation: reached.incarnation.clone(),
-            number: reached.number,
-        };
-        let reached = self.repair_cursors.load().iter().map(of).collect();
-        v1::PayloadProgress { incarnation: self.incarnation.to_vec(), last: self.vault.last_number(), reached }
+        let reached = self.repair_cursors.load().to_vec();
+        v1::PayloadProgress { incarnation: self.vault.incarnation().to_vec(), last: self.vault.last_number(), reached }
     }
 
-    /// Acquires a permit for a client's payload; `None` at the concurrency limit.
+    /// Acquires a permit for a client's request; `None` at the concurrency limit.
     #[must_use]
     pub fn admit_client(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.clients).try_acquire_owned().ok()
     }
 
-    /// Acquires a permit for another node's payload.
+    /// Acquires a permit for another node's request.
     #[must_use]
     pub fn admit_node(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.nodes).try_acquire_owned().ok()
     }
 
-    /// Stores a payload that was checked against its commitment.
+    /// Stores payloads, and returns the outcome of each.
     ///
     /// # Errors
     /// [`VaultError::Stopped`] when the thread has ended: the node does, too.
-    pub async fn put(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<PutOutcome, VaultError> {
-        let (done, answer) = oneshot::channel();
-        let request = WriterRequest::Put { payload: Box::new(committed), salt, content, done };
-        self.requests.send(request).await.map_err(|_| VaultError::Stopped)?;
-        answer.await.map_err(|_| VaultError::Stopped)?
+    pub async fn put_all(&self, payloads: Vec<VerifiedPayload>) -> Result<Vec<PutOutcome>, VaultError> {
+        if payloads.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (done, outcomes) = oneshot::channel();
+        self.requests.send(WriterRequest::Put((payloads, done))).await.map_err(|_| VaultError::Stopped)?;
+        outcomes.await.map_err(|_| VaultError::Stopped)
     }
 
     /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete sweep.

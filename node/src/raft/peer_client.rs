@@ -11,7 +11,7 @@ use proofline_proto::peer::{
 };
 use proofline_proto::{
     Reason, peer,
-    v1::{GetErasureRequest, NodeErasure, StateCommitment},
+    v1::{GetErasureRequest, NodeErasure, PayloadResult, PayloadStatus, StateCommitment},
 };
 use tonic::{Status, Streaming, transport::Channel};
 
@@ -159,6 +159,16 @@ impl Peers {
     /// `NOT_FOUND` when it has none, or `UNAVAILABLE` when it cannot be reached.
     pub async fn fetch_payload(&self, node: u64, location: PayloadPlace) -> Result<HeldPayload, Status> {
         Ok(self.client(node)?.fetch_payload(location).await?.into_inner())
+    }
+
+    /// Like [`Self::store_payload`], for a batch. Nodes before release 0.3.0 return `UNIMPLEMENTED`.
+    pub(crate) async fn store_payloads(&self, node: u64, payloads: Vec<HeldPayload>) -> Result<Vec<PayloadStatus>, Status> {
+        Ok(self.client(node)?.store_payloads(peer::StorePayloadsRequest { payloads }).await?.into_inner().statuses)
+    }
+
+    /// Like [`Self::fetch_payload`], for a batch. Nodes before release 0.3.0 return `UNIMPLEMENTED`.
+    pub(crate) async fn fetch_payloads(&self, node: u64, places: Vec<PayloadPlace>) -> Result<Vec<PayloadResult>, Status> {
+        Ok(self.client(node)?.fetch_payloads(peer::FetchPayloadsRequest { places }).await?.into_inner().results)
     }
 
     /// Lists the payloads that a node has stored.

@@ -46,7 +46,7 @@ impl NodeContext {
         if size.0.saturating_sub(self.confirmed.borrow().size.max(size.start()).0) > UNINDEXED_MAX {
             return not_ready("it is indexing entries by key", true);
         }
-        if !self.payloads.vault().has_all_entries() {
+        if !self.payloads.vault().is_backfilled() {
             return not_ready("it is copying the entries of its payloads", true);
         }
         Readiness::default()

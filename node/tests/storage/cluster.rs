@@ -186,6 +186,14 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn store_payloads(&self, _: Request<message::StorePayloadsRequest>) -> Result<Response<v1::PutPayloadsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
+    async fn fetch_payloads(&self, _: Request<message::FetchPayloadsRequest>) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn list_payloads(&self, _: Request<message::ListPayloadsRequest>) -> Result<Response<message::ListPayloadsResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }

@@ -85,6 +85,7 @@ commands! { |registry, index|
     [2 Registrar] RegisterOutlet(it) "outlet registered" => ();
     [2 Registrar] RemoveOutlet(it) "outlet removed" => ();
     [2 Registrar] EraseSubject(it) "erasure ordered" => ();
+    [2 Registrar] ErasePayloads(it) "erasure of payloads ordered" => ();
     [2 Registrar] SetRetention(it) "retention set" => ();
     [2 Registrar] EndLog(it) "end of the log ordered" => ();
 

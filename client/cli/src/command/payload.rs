@@ -252,7 +252,8 @@ fn write_new(path: &Path, content: &[u8]) -> Result<()> {
 }
 
 async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<CommandOutput> {
-    let request = v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject };
+    let request =
+        v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject, ..Default::default() };
     let found = views::retention::erasure(request, connection).await?.value;
     if found.erased_by == 0 {
         return Ok(CommandOutput::new("never erased\n".to_owned(), found));

@@ -6,8 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::logs;
 use proofline_proto::v1::{self, disclosed_payload::State, entry_core::Body};
+use proofline_proto::{Reason, logs};
 use proofline_verifier::{
     AnswerEntry, AnswerSummary, Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogHash, Manifest, ManifestMember, Policy,
     SignedNote, TreeError, TreeHash as _, TreeSize, parse_path,
@@ -22,7 +22,7 @@ use crate::{
         retry::CallError,
     },
     files::{atomic_write::IfExists, zip::ArchiveWriter},
-    ingest::payload::{PayloadError, PayloadRead},
+    ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState, is_unimplemented},
 };
 
 /// An error exporting an evidence file.
@@ -84,7 +84,7 @@ pub struct EvidenceRequest {
     pub payloads: IncludePayloads,
 }
 
-/// Whether to include payloads in an evidence file. Every payload read is recorded.
+/// Whether to include payloads in an evidence file. Reading them is recorded, once for each tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IncludePayloads {
     /// Include only their commitments.
@@ -195,35 +195,65 @@ impl Client {
         all: &mut BTreeMap<u32, LogDependencies>,
         purpose: &str,
     ) -> Result<(), EvidenceExportError> {
-        let mut list = v1::PayloadList::default();
-        let payloads: Vec<_> = all.values_mut().flat_map(|needs| std::mem::take(&mut needs.payloads)).collect();
-        for ((index, digest), commitment) in &payloads {
-            let state = match self.payload(*index, commitment, purpose).await? {
-                PayloadRead::Given { salt, content } => {
-                    file.add(&format!("payloads/{index}-{}", hex::encode(digest)), &content)?;
-                    State::Salt(salt)
-                }
-                PayloadRead::Erased { by } => {
-                    let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| LogDependencies::new(IncludePayloads::No));
-                    if needs.notes.is_empty() {
-                        let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
-                        needs.notes.insert((checkpoint(&note)?.size, note));
-                    }
-                    // An erasure after the checkpoint cannot be proven under it.
-                    if TreeSize(by.0) >= needs.newest()?.0 {
-                        continue;
-                    }
-                    needs.erasures.insert(by);
-                    State::ErasedBy(by.0)
-                }
-                PayloadRead::NotHeld(_) => continue,
-            };
-            list.payloads.push(v1::DisclosedPayload { index: index.0, digest: digest.clone(), state: Some(state) });
+        let mut by_tenant = BTreeMap::<String, Vec<_>>::new();
+        for ((index, _), (tenant, commitment)) in all.values_mut().flat_map(|needs| std::mem::take(&mut needs.payloads)) {
+            by_tenant.entry(tenant).or_default().push((index, commitment));
         }
+        let mut list = v1::PayloadList::default();
+        for (tenant, wanted) in by_tenant {
+            let mut reader = Some(self.read_payloads(&tenant, wanted.clone(), purpose));
+            for (index, commitment) in wanted {
+                let state = match self.next_payload(&mut reader, index, &commitment, purpose).await? {
+                    PayloadRead::Given { salt, content } => {
+                        file.add(&format!("payloads/{index}-{}", hex::encode(&commitment.digest)), &content)?;
+                        State::Salt(salt)
+                    }
+                    PayloadRead::Erased { by } => {
+                        let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| LogDependencies::new(IncludePayloads::No));
+                        if needs.notes.is_empty() {
+                            let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
+                            needs.notes.insert((checkpoint(&note)?.size, note));
+                        }
+                        // An erasure after the checkpoint cannot be proven under it.
+                        if TreeSize(by.0) >= needs.newest()?.0 {
+                            continue;
+                        }
+                        needs.erasures.insert(by);
+                        State::ErasedBy(by.0)
+                    }
+                    PayloadRead::NotHeld(_) => continue,
+                };
+                list.payloads.push(v1::DisclosedPayload { index: index.0, digest: commitment.digest, state: Some(state) });
+            }
+        }
+        list.payloads.sort_by(|one, other| (one.index, &one.digest).cmp(&(other.index, &other.digest)));
         if !list.payloads.is_empty() {
             file.add("payloads.binpb", &list.encode_to_vec())?;
         }
         Ok(())
+    }
+
+    /// Takes a payload from the batch read. It is read by itself, with retries, if it was unavailable or the nodes have no batch reads.
+    async fn next_payload(
+        &self,
+        reader: &mut Option<PayloadReader>,
+        index: EntryIndex,
+        commitment: &v1::Commitment,
+        purpose: &str,
+    ) -> Result<PayloadRead, PayloadError> {
+        if let Some(batch) = reader {
+            match batch.next().await.map(|next| next.map(|(_, _, state)| state)) {
+                Ok(Some(PayloadState::Given { salt, content })) => return Ok(PayloadRead::Given { salt, content }),
+                Ok(Some(PayloadState::Erased { by })) => return Ok(PayloadRead::Erased { by }),
+                Ok(Some(PayloadState::Expired)) => return Ok(PayloadRead::NotHeld(Reason::PayloadExpired)),
+                Ok(Some(PayloadState::Dropped(_))) => return Ok(PayloadRead::NotHeld(Reason::PayloadDropped)),
+                Ok(Some(PayloadState::NeverUploaded)) => return Ok(PayloadRead::NotHeld(Reason::PayloadNotUploaded)),
+                Ok(Some(PayloadState::Unavailable(_)) | None) => (),
+                Err(PayloadError::Call(error)) if is_unimplemented(&error) => *reader = None,
+                Err(error) => return Err(error),
+            }
+        }
+        self.payload(index, commitment, purpose).await
     }
 
     /// Fetches the registrations and erasures that a result depends on, and proves them under its checkpoint.
@@ -296,7 +326,8 @@ struct LogDependencies {
     collectors: BTreeSet<String>,
     facts: BTreeSet<EntryIndex>,
     wants_payloads: IncludePayloads,
-    payloads: BTreeMap<(EntryIndex, Vec<u8>), v1::Commitment>,
+    /// By entry and digest: tenant and commitment.
+    payloads: BTreeMap<(EntryIndex, Vec<u8>), (String, v1::Commitment)>,
 }
 
 impl LogDependencies {
@@ -327,9 +358,9 @@ impl LogDependencies {
         let is_by_rule = |it: &v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
         let decision = found.entry.decision.as_ref().filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
         self.facts.extend(decision.map(|_| found.entry.index));
-        if self.wants_payloads == IncludePayloads::Yes {
-            let commitments = found.entry.event.iter().flat_map(|event| &event.payloads);
-            self.payloads.extend(commitments.map(|it| ((found.entry.index, it.digest.clone()), it.clone())));
+        if let (IncludePayloads::Yes, Some(event)) = (self.wants_payloads, &found.entry.event) {
+            let wanted = |it: &v1::Commitment| ((found.entry.index, it.digest.clone()), (event.tenant_id.clone(), it.clone()));
+            self.payloads.extend(event.payloads.iter().map(wanted));
         }
     }
 }

@@ -1,12 +1,21 @@
 //! Payloads: salted commitments, upload, and verified download.
 
-use proofline_proto::v1;
+mod batch_read;
+mod batch_upload;
+
+pub use proofline_proto::content::{PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX};
+use proofline_proto::{content::DroppedPayload, v1};
 use proofline_verifier::{EntryIndex, PayloadMismatch, verify_payload};
 use thiserror::Error;
+use tonic::{Code, Status};
 
+pub use self::{
+    batch_read::{ContentItem, PayloadReader, PayloadState},
+    batch_upload::PayloadUpload,
+};
 use crate::connection::{
     client::{Client, Link},
-    refusal::Reason,
+    refusal::{Reason, Refusal},
     retry::CallError,
 };
 
@@ -36,12 +45,12 @@ pub enum PayloadRead {
         /// The content.
         content: Vec<u8>,
     },
-    /// Its subject was erased.
+    /// It was erased.
     Erased {
         /// The entry that erased it.
         by: EntryIndex,
     },
-    /// The ledger does not have it: it expired, or was never uploaded.
+    /// The ledger does not have it: it expired, was dropped by its collector, or was never uploaded.
     NotHeld(Reason),
 }
 
@@ -93,12 +102,13 @@ impl Client {
         let CallError::Refused(refusal) = &error else { return Err(error.into()) };
         match (refusal.reason, refusal.number("entry")) {
             (Reason::PayloadErased, Some(by)) => Ok(PayloadRead::Erased { by: EntryIndex(by) }),
+            (Reason::PayloadNotUploaded, _) if DroppedPayload::of(commitment).is_some() => Ok(PayloadRead::NotHeld(Reason::PayloadDropped)),
             (reason @ (Reason::PayloadNotUploaded | Reason::PayloadExpired), _) => Ok(PayloadRead::NotHeld(reason)),
             _ => Err(error.into()),
         }
     }
 
-    /// Returns the progress of a subject's erasure on every node.
+    /// Returns the progress of an erasure on every node.
     ///
     /// # Errors
     /// [`CallError`].
@@ -122,4 +132,15 @@ impl Client {
         };
         self.call(call).await
     }
+}
+
+/// Returns the refusal of one payload of a batch; `None` for success.
+fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
+    let code = Code::from(status.code);
+    (code != Code::Ok).then(|| Refusal::of(&Status::with_details(code, status.message, status.details.into())))
+}
+
+/// Returns whether the node runs a release without the called method.
+pub(crate) fn is_unimplemented(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(refusal) if refusal.code == Code::Unimplemented)
 }

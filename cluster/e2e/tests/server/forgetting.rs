@@ -129,7 +129,7 @@ fn erase() -> Action {
 }
 
 async fn erasure(world: &World, place: usize) -> v1::GetErasureResponse {
-    let request = v1::GetErasureRequest { tenant_id: TENANT.to_owned(), issuer: String::new(), subject: "u-1".to_owned() };
+    let request = v1::GetErasureRequest { tenant_id: TENANT.to_owned(), subject: "u-1".to_owned(), ..Default::default() };
     definite(async || payloads(world, place, "auditor").get_erasure(request.clone()).await).await.unwrap()
 }
 

@@ -259,7 +259,7 @@ impl Peer for OnlyStatus {
     }
 
     async fn get_status(&self, _: Request<peer::GetStatusRequest>) -> Result<Response<peer::GetStatusResponse>, Status> {
-        let status = v1::NodeStatus { node_id: 9, apply_version_known: 2, ..Default::default() };
+        let status = v1::NodeStatus { node_id: 9, apply_version_known: proofline_ledger::limits::APPLY_VERSION, ..Default::default() };
         Ok(Response::new(peer::GetStatusResponse { status: Some(status), clock_unix_ns: 0, ..Default::default() }))
     }
 
@@ -281,6 +281,14 @@ impl Peer for OnlyStatus {
     }
 
     async fn fetch_payload(&self, _: Request<peer::PayloadPlace>) -> Result<Response<peer::HeldPayload>, Status> {
+        nothing()
+    }
+
+    async fn store_payloads(&self, _: Request<peer::StorePayloadsRequest>) -> Result<Response<v1::PutPayloadsResponse>, Status> {
+        nothing()
+    }
+
+    async fn fetch_payloads(&self, _: Request<peer::FetchPayloadsRequest>) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
         nothing()
     }
 
@@ -337,6 +345,8 @@ async fn between_nodes_only_members_are_answered() {
         stranger.exchange_checkpoint(peer::PublishedCheckpoint::default()).await.map(drop),
         stranger.store_payload(peer::HeldPayload::default()).await.map(drop),
         stranger.fetch_payload(peer::PayloadPlace::default()).await.map(drop),
+        stranger.store_payloads(peer::StorePayloadsRequest::default()).await.map(drop),
+        stranger.fetch_payloads(peer::FetchPayloadsRequest::default()).await.map(drop),
         stranger.list_payloads(peer::ListPayloadsRequest::default()).await.map(drop),
         stranger.get_node_erasure(v1::GetErasureRequest::default()).await.map(drop),
         stranger.request_vote(peer::VoteRequest { vote: Some(vote), ..Default::default() }).await.map(drop),

@@ -50,6 +50,8 @@ const DOORS: &str = "
     FollowTenant         -      -     -        -        t *     t *       - -
     ListLaneEvents       -      -     *        -        - -     - -       - -
     PutPayload           -      -     *        -        - -     - -       - -
+    PutPayloads          -      -     *        -        - -     - -       - -
+    GetSessionBinding    -      -     *        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
     GetInclusionProof    *      *     *        *        * *     * *       * *
@@ -64,6 +66,8 @@ const DOORS: &str = "
     GetFacts             -      -     -        -        t *     t *       - -
     GetRegistrations     -      -     -        -        t *     - -       - -
     GetPayload           -      -     -        -        t *     - -       - -
+    ReadPayloads         -      -     -        -        t *     - -       - -
+    SearchPayloads       -      -     -        -        t *     - -       - -
     AfterContainment     -      -     -        -        t *     t *       - -
     GetContainmentStatus -      -     -        t        t *     t *       t *
     WatchContainment     -      -     -        t        t *     t *       t *
@@ -98,8 +102,18 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 8] =
-    ["OpenLane", "Append", "Propose", "AwaitApprovals", "AppendStream", "GetCollectorHead", "ListLaneEvents", "PutPayload"];
+const OF_COLLECTORS: [&str; 10] = [
+    "OpenLane",
+    "Append",
+    "Propose",
+    "AwaitApprovals",
+    "AppendStream",
+    "GetCollectorHead",
+    "ListLaneEvents",
+    "PutPayload",
+    "PutPayloads",
+    "GetSessionBinding",
+];
 
 /// What a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +171,7 @@ async fn in_the_name_of_a_collector(world: &World, identity: &str) -> Vec<Called
     let put = v1::PutPayloadRequest { collector_id: id(), digest: vec![0; 32], ..Default::default() };
     let head = v1::GetCollectorHeadRequest { collector_id: id(), lane: 0 };
     let lane = v1::ListLaneEventsRequest { collector_id: id(), ..Default::default() };
+    let binding = v1::GetSessionBindingRequest { collector_id: id(), tenant_id: TENANT.to_owned(), session_id: "s".to_owned() };
     let about = About::Tenant;
     vec![
         called("ListLaneEvents", about, "Ok", BrowseClient::new(world.channel(0, identity)).list_lane_events(lane).await),
@@ -167,6 +182,13 @@ async fn in_the_name_of_a_collector(world: &World, identity: &str) -> Vec<Called
         called("AppendStream", about, "InvalidArgument MALFORMED", whole(ingest.append_stream(tokio_stream::iter([append])).await).await),
         called("GetCollectorHead", about, "Ok", ingest.get_collector_head(head).await),
         called("PutPayload", about, "NotFound UNKNOWN_COMMITMENT", payloads.put_payload(put).await),
+        called(
+            "PutPayloads",
+            about,
+            "Ok",
+            payloads.put_payloads(v1::PutPayloadsRequest { collector_id: id(), payloads: Vec::new() }).await,
+        ),
+        called("GetSessionBinding", about, "Ok", ingest.get_session_binding(binding).await),
     ]
 }
 
@@ -255,6 +277,8 @@ async fn about_the_state_of(world: &World, identity: &str, tenant: &str) -> Vec<
     let subjects = vec![v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: of(), id: "s".to_owned() }];
     let status = v1::GetContainmentStatusRequest { tenant_id: of(), subjects, min_size: 0 };
     let erasure = v1::GetErasureRequest { tenant_id: of(), subject: "u-1".to_owned(), ..Default::default() };
+    let read = v1::ReadPayloadsRequest { tenant_id: of(), ..Default::default() };
+    let search = v1::SearchPayloadsRequest { scope: Some(v1::SearchScope { tenant_id: of(), ..Default::default() }), ..Default::default() };
     let seal = v1::SealSession { tenant_id: of(), session_id: "s".to_owned(), reason: "a test".to_owned() };
     let command = v1::Command { action: Some(Action::SealSession(seal)) }.encode_to_vec();
     let command = v1::SubmitCommandRequest { command: Some(v1::SignedCommand { command, ..Default::default() }) };
@@ -302,6 +326,8 @@ async fn about_the_state_of(world: &World, identity: &str, tenant: &str) -> Vec<
         called("GetContainmentStatus", about, "Ok", control.get_containment_status(status).await),
         called("WatchContainment", about, "Ok", control.watch_containment(watch).await),
         called("SubmitCommand", about, "PermissionDenied SIGNATURE_DOES_NOT_VERIFY", control.submit_command(command).await),
+        called("ReadPayloads", about, "InvalidArgument MALFORMED", payloads.read_payloads(read).await),
+        called("SearchPayloads", about, "InvalidArgument MALFORMED", payloads.search_payloads(search).await),
         called("GetErasure", about, of_subject, payloads.get_erasure(erasure).await),
         called("GetRetention", about, "Ok", payloads.get_retention(v1::GetRetentionRequest { tenant_id: of() }).await),
     ]

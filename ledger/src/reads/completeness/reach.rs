@@ -68,7 +68,10 @@ pub(super) fn resolve(
 }
 
 /// Returns the first of `covered` entries committed at or after a time; `covered` if there is none.
-pub(super) fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
     let (mut low, mut high) = (covered.start().0, covered.0);
     while low < high {
         let middle = low + (high - low) / 2;

@@ -165,7 +165,8 @@ impl Control for NodeContext {
 
     async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> Result<Response<ClusterStatusResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::ClusterStatus, TenantScope::Everything)?;
-        Ok(Response::new(self.cluster().await))
+        let tenants_without_retention = self.tenants_without_retention().await?;
+        Ok(Response::new(ClusterStatusResponse { tenants_without_retention, ..self.cluster().await }))
     }
 
     async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Result<Response<ChangeMembershipResponse>, Status> {

@@ -3,13 +3,14 @@
 use std::time::Instant;
 
 use futures::{Stream, StreamExt as _, future::Either};
-use proofline_ledger::{Lane, listing};
+use proofline_ledger::{Lane, UnixNanos, listing};
 use proofline_proto::{
     Reason,
     peer::{item, propose_response},
     v1::{
         AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch, Event, GetCollectorHeadRequest,
-        GetCollectorHeadResponse, OpenLaneRequest, OpenLaneResponse, ProposeRequest, ProposeResponse, event::Body, ingest_server::Ingest,
+        GetCollectorHeadResponse, GetSessionBindingRequest, GetSessionBindingResponse, OpenLaneRequest, OpenLaneResponse, ProposeRequest,
+        ProposeResponse, event::Body, ingest_server::Ingest,
     },
 };
 use prost::Message as _;
@@ -17,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     NodeContext, caller,
-    status::{fault_status, malformed},
+    status::{denied, fault_status, malformed},
     submit::{Route, SubmitResult},
 };
 use crate::api::access::{Caller, check_collector};
@@ -93,7 +94,22 @@ impl Ingest for NodeContext {
         let state = self.state.view();
         let registration = check_collector(&state, &caller, &asked.collector_id)?.registration;
         let head = listing::collector_head(&*state, &asked.collector_id, Lane(asked.lane)).map_err(|fault| fault_status(&fault))?;
-        Ok(Response::new(GetCollectorHeadResponse { registration, ..head }))
+        let used = listing::payload_bytes_used(&*state, &asked.collector_id, UnixNanos(crate::raft::clock_guard::unix_ns()));
+        Ok(Response::new(GetCollectorHeadResponse {
+            registration,
+            payload_bytes_used: used.map_err(|fault| fault_status(&fault))?,
+            ..head
+        }))
+    }
+
+    async fn get_session_binding(&self, request: Request<GetSessionBindingRequest>) -> Result<Response<GetSessionBindingResponse>, Status> {
+        let caller = caller(&request)?;
+        let GetSessionBindingRequest { collector_id, tenant_id, session_id } = request.into_inner();
+        self.check_begun()?;
+        if self.active_collector(&caller, &collector_id)?.tenant_id != tenant_id {
+            return Err(denied(Reason::LacksRole, format!("collector {collector_id:?} is not registered for tenant {tenant_id:?}")));
+        }
+        self.read_applied(move |state| listing::session_binding(state, &tenant_id, &session_id)).await.map(Response::new)
     }
 }
 

@@ -61,7 +61,9 @@ impl Logs for LogRouter {
         api.check_role(&server, Rpc::AdmitReader, TenantScope::Everything)?;
         let asked = request.into_inner();
         let kind = asked.kind();
-        if asked.log >= api.state.view().log() || matches!(kind, AccessKind::PayloadRead | AccessKind::Membership) {
+        if asked.log >= api.state.view().log()
+            || matches!(kind, AccessKind::PayloadRead | AccessKind::PayloadBatchRead | AccessKind::PayloadSearch | AccessKind::Membership)
+        {
             return Err(malformed(Reason::Malformed, format!("log {} has not ended, or the access kind is not a log read", asked.log)));
         }
         if kind != AccessKind::Unspecified {

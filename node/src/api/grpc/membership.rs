@@ -81,7 +81,15 @@ impl NodeContext {
         };
         let failure_tolerance = u32::try_from(alive.saturating_sub(quorum)).unwrap_or(0);
         let apply_version = self.progress.borrow().apply_version;
-        ClusterStatusResponse { origin: self.newest_origin().to_string(), leader_id, term, failure_tolerance, nodes, apply_version }
+        ClusterStatusResponse {
+            origin: self.newest_origin().to_string(),
+            leader_id,
+            term,
+            failure_tolerance,
+            nodes,
+            apply_version,
+            ..Default::default()
+        }
     }
 
     async fn member_status(&self, node_id: u64, member: &Member) -> NodeStatus {

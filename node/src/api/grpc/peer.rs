@@ -16,8 +16,8 @@ use proofline_proto::{
     v1::{GetErasureRequest, NodeErasure, NodeRole, NodeStatus},
 };
 use proofline_proto::{
-    peer::{GetArrivalsRequest, GetArrivalsResponse, PrepareLogRequest},
-    v1::Readiness,
+    peer::{FetchPayloadsRequest, GetArrivalsRequest, GetArrivalsResponse, PrepareLogRequest, StorePayloadsRequest},
+    v1::{PutPayloadsResponse, ReadPayloadsResponse, Readiness},
 };
 use tonic::{Request, Response, Status, Streaming};
 
@@ -226,6 +226,16 @@ impl Peer for PeerService {
     async fn fetch_payload(&self, request: Request<PayloadPlace>) -> Result<Response<HeldPayload>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         self.0.payload_here(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn store_payloads(&self, request: Request<StorePayloadsRequest>) -> Result<Response<PutPayloadsResponse>, Status> {
+        self.check_caller(&request, PeerCallKind::Service)?;
+        self.0.store_payloads_here(request.into_inner().payloads).await.map(Response::new)
+    }
+
+    async fn fetch_payloads(&self, request: Request<FetchPayloadsRequest>) -> Result<Response<ReadPayloadsResponse>, Status> {
+        self.check_caller(&request, PeerCallKind::Service)?;
+        self.0.payload_batch_here(request.into_inner().places).await.map(Response::new)
     }
 
     async fn list_payloads(&self, request: Request<ListPayloadsRequest>) -> Result<Response<ListPayloadsResponse>, Status> {

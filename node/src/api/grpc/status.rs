@@ -247,7 +247,7 @@ pub(super) fn exhausted(reason: Reason, message: impl Into<String>) -> Status {
     StatusBuilder::new(Code::ResourceExhausted, reason).status(message.into())
 }
 
-/// The subject of a payload was erased.
+/// A payload was erased.
 pub(super) fn erased(by: u64) -> Status {
     StatusBuilder::new(Code::NotFound, Reason::PayloadErased).with("entry", by).status(format!("payload erased at index {by}"))
 }

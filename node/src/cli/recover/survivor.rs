@@ -160,9 +160,7 @@ impl Survivor {
         let member = configured.or(kept.state().position()?.membership.membership().get_node(&own).cloned());
         let Some(member) = member else { return refuse(format!("node {own} is not among the members of its configuration")) };
         let vault = Vault::open(&self.dir.payloads(), config.payload_reserve)?;
-        while !vault.has_all_entries() {
-            vault.copy_entries(&kept.store)?;
-        }
+        while vault.backfill(&kept.store)? {}
         kept.machine.succeed(ending).await.map_err(|error| match error {
             ApplyError::NoSuccessor(refusal) => NodeError::Refused(format!("the order is refused: {refusal}")),
             other => other.into(),

@@ -212,7 +212,7 @@ impl<'a> PageVerifier<'a> {
             Body::Command(command) => drop(registry.authorised(entry, command)?),
             Body::ErasureDeferred(deferred) => {
                 let command = deferred.command.clone().unwrap_or_default();
-                if !matches!(registry.authorised(entry, &command)?, Action::EraseSubject(_)) {
+                if !matches!(registry.authorised(entry, &command)?, Action::EraseSubject(_) | Action::ErasePayloads(_)) {
                     return Err(CommandError::NoAction { index: entry.index }.into());
                 }
             }

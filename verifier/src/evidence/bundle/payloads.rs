@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{content, v1};
 use thiserror::Error;
 use v1::command::Action;
 use v1::disclosed_payload::State;
@@ -40,6 +40,8 @@ pub(super) enum PayloadError {
     NoErasure { index: EntryIndex, by: EntryIndex },
     #[error("entry {index}: a payload is said to be erased at index {by}, and that erasure is about another subject or tenant")]
     OtherSubject { index: EntryIndex, by: EntryIndex },
+    #[error("entry {index}: a payload is said to be erased at index {by}, and that erasure is about other sessions, entries or payloads")]
+    OtherPayloads { index: EntryIndex, by: EntryIndex },
     #[error("entry {index}: a payload is said to be erased at index {by}, before it was committed to")]
     ErasedBefore { index: EntryIndex, by: EntryIndex },
     #[error("entry {index}: the event names no data subject for the payload, so no erasure can apply to it")]
@@ -58,16 +60,23 @@ impl Refusal for PayloadError {
             | Self::Mismatch { .. }
             | Self::NoErasure { .. }
             | Self::OtherSubject { .. }
+            | Self::OtherPayloads { .. }
             | Self::ErasedBefore { .. }
             | Self::NoSubject { .. } => Outcome::Failed,
         }
     }
 }
 
+/// What a proven command erased.
+enum Erasure {
+    Subject(DataSubject),
+    Payloads(v1::ErasePayloads),
+}
+
 /// Verifies the payloads that a file discloses.
 pub(super) struct PayloadVerifier {
     listed: BTreeMap<PayloadId, State>,
-    erasures: BTreeMap<EntryIndex, DataSubject>,
+    erasures: BTreeMap<EntryIndex, Erasure>,
     named: Vec<Fact>,
     /// Payloads whose content is in the file.
     pub(super) given: u64,
@@ -119,7 +128,7 @@ impl PayloadVerifier {
                     format!("{} bytes as committed", content.len())
                 }
                 Some(State::ErasedBy(by)) => {
-                    self.check_erased(index, EntryIndex(by), DataSubject::of(event, commitment))?;
+                    self.check_erased(index, EntryIndex(by), event, commitment)?;
                     self.erased += 1;
                     format!("payload erased at index {by}")
                 }
@@ -131,11 +140,28 @@ impl PayloadVerifier {
         Ok(())
     }
 
-    fn check_erased(&self, index: EntryIndex, by: EntryIndex, subject: Option<DataSubject>) -> Result<(), PayloadError> {
-        let subject = subject.ok_or(PayloadError::NoSubject { index })?;
-        let erased = self.erasures.get(&by).ok_or(PayloadError::NoErasure { index, by })?;
-        if *erased != subject {
-            return Err(PayloadError::OtherSubject { index, by });
+    fn check_erased(&self, index: EntryIndex, by: EntryIndex, event: &v1::Event, commitment: &v1::Commitment) -> Result<(), PayloadError> {
+        match self.erasures.get(&by).ok_or(PayloadError::NoErasure { index, by })? {
+            Erasure::Subject(erased) => {
+                let subject = DataSubject::of(event, commitment).ok_or(PayloadError::NoSubject { index })?;
+                // A commitment that names owners has the initiator as its data subject.
+                let is_owner = |owner| *erased == DataSubject { subject: owner, ..subject.clone() };
+                if *erased != subject && !content::owners(commitment).any(is_owner) {
+                    return Err(PayloadError::OtherSubject { index, by });
+                }
+            }
+            Erasure::Payloads(erased) => {
+                let is_in_session = event.session.as_ref().is_some_and(|session| erased.session_ids.contains(&session.session_id));
+                let is_same_content = is_in_session && erased.digests.contains(&commitment.digest);
+                let is_named = if erased.entry_index == 0 { is_in_session } else { is_same_content || erased.entry_index == index.0 };
+                if erased.tenant_id != event.tenant_id || !is_named {
+                    return Err(PayloadError::OtherPayloads { index, by });
+                }
+                // It stays erased when the call is repeated afterwards.
+                if is_same_content {
+                    return Ok(());
+                }
+            }
         }
         if by > index { Ok(()) } else { Err(PayloadError::ErasedBefore { index, by }) }
     }
@@ -153,12 +179,12 @@ impl PayloadVerifier {
     }
 }
 
-/// Returns the data subject that a proven command erased.
-fn erasure(entry: &LogEntry) -> Option<DataSubject> {
+fn erasure(entry: &LogEntry) -> Option<Erasure> {
     let Body::Command(signed) = &entry.body else { return None };
     let command: v1::Command = prost::Message::decode(&signed.command[..]).ok()?;
     match command.action? {
-        Action::EraseSubject(it) => Some(DataSubject::erased_by(&it)),
+        Action::EraseSubject(it) => Some(Erasure::Subject(DataSubject::erased_by(&it))),
+        Action::ErasePayloads(it) => Some(Erasure::Payloads(it)),
         _ => None,
     }
 }

@@ -80,7 +80,7 @@ async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
     let erased =
         typed(&world, "admin", &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS} --output json"));
     expect(&erased, 0, "");
-    let request = v1::GetErasureRequest { tenant_id: TENANT.to_owned(), issuer: String::new(), subject: "u-1".to_owned() };
+    let request = v1::GetErasureRequest { tenant_id: TENANT.to_owned(), subject: "u-1".to_owned(), ..Default::default() };
     assert_eq!(reason(&get(&world, 0, &early).await.unwrap_err()), "PAYLOAD_ERASED");
     let by = crate::forgetting::payloads(&world, 0, "auditor").get_erasure(request).await.unwrap().into_inner().erased_by;
     assert!(destroyed_everywhere(&world, by).await.nodes.iter().all(|node| node.keys == 0));

@@ -258,11 +258,18 @@ impl Ingest for FakeLedger {
         Ok(Response::new(Box::pin(receipts)))
     }
 
+    async fn get_session_binding(
+        &self,
+        _: Request<v1::GetSessionBindingRequest>,
+    ) -> Result<Response<v1::GetSessionBindingResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn get_collector_head(&self, _: Request<v1::GetCollectorHeadRequest>) -> Result<Response<v1::GetCollectorHeadResponse>, Status> {
         self.call(|state| {
             let (epoch, sequence) = state.last_place;
             let last = state.last.map(|digest| v1::LaneHead { epoch, sequence, digest: digest.as_bytes().to_vec() });
-            Ok(v1::GetCollectorHeadResponse { epoch: state.epoch, last, closed: state.closed, registration: None })
+            Ok(v1::GetCollectorHeadResponse { epoch: state.epoch, last, closed: state.closed, ..Default::default() })
         })
         .map(Response::new)
     }

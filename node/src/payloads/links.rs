@@ -1,0 +1,107 @@
+//! Erases the payloads of an owner, a session or an entry.
+//!
+//! They share their keys with payloads that stay, so they can be decrypted until their rows are deleted and the files are rewritten. Only
+//! then does the erasure count as carried out. Links find the rows: one from each owner and from the session to each payload.
+
+use std::collections::BTreeMap;
+
+use proofline_ledger::{EntryIndex, ErasureScope, payloads::ScopeErasure};
+use prost::Message as _;
+use rocksdb::WriteBatch;
+
+use super::{
+    ErasureStatus, Vault, VaultError,
+    erasure::ROWS_PER_STEP,
+    rows::{
+        ERASED, ErasedRow, ErasureStage, PLACES, REWRITES, RewriteRow, entry_of, link_key, link_prefix, rewrite_key, scope_id,
+        subject_of_rewrite, tenant_prefix,
+    },
+};
+
+/// Length of the prefix that the rows under one encryption key share.
+const GENERATION_BYTES: usize = 40;
+
+impl Vault {
+    /// Adds to a batch the record that refuses later uploads, and the deletion that is now due.
+    pub(super) fn note_linked_erasure(&self, batch: &mut WriteBatch, erasure: &ScopeErasure) -> Result<(), VaultError> {
+        let (id, index) = (scope_id(&erasure.scope), erasure.index.0);
+        if self.erased(&id)?.index >= index {
+            return Ok(());
+        }
+        let (prefix, entries, digest) = match &erasure.scope {
+            ErasureScope::Entry { tenant, index } => (tenant_prefix(tenant), index.0..index.0.saturating_add(1), Vec::new()),
+            ErasureScope::Content { tenant, session, digest } => {
+                let session = ErasureScope::Session { tenant: tenant.clone(), session: session.clone() };
+                (link_prefix(&session), erasure.entries.clone(), digest.clone())
+            }
+            ErasureScope::Subject(_) | ErasureScope::Owner(_) | ErasureScope::Session { .. } => {
+                (link_prefix(&erasure.scope), erasure.entries.clone(), Vec::new())
+            }
+        };
+        let row = ErasedRow { index, destroyed_unix_ns: 0, from_index: erasure.entries.start, to_index: erasure.entries.end };
+        batch.put_cf(self.family(ERASED)?, id, row.encode_to_vec());
+        let [from, to] = [entries.start, entries.end].map(|index| link_key(&prefix, EntryIndex(index), &[]));
+        let row = RewriteRow { tenant: erasure.scope.tenant().to_owned(), index, from, to, digest };
+        batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::DeleteLinked, &id, 0), row.encode_to_vec());
+        Ok(())
+    }
+
+    /// Deletes a bounded number of rows of an erased owner, session or entry, and queues their files for [`Self::rewrite`]. Returns whether
+    /// there was any work. Writer thread only.
+    ///
+    /// # Errors
+    /// [`VaultError`] when the disk fails.
+    pub fn remove_linked(&self, now_unix_ns: u64) -> Result<bool, VaultError> {
+        // Until then, links are missing.
+        if !self.is_backfilled() {
+            return Ok(false);
+        }
+        let Some((key, row)) = self.rewrites(ErasureStage::DeleteLinked, 1)?.pop() else { return Ok(false) };
+        let id = subject_of_rewrite(&key).ok_or(VaultError::Damaged { what: REWRITES })?;
+        let links = self.keys_in(PLACES, &row.from, &row.to, ROWS_PER_STEP)?;
+        let linked = links.iter().map(|link| entry_of(link)).collect::<Option<Vec<_>>>();
+        let mut linked = linked.ok_or(VaultError::Damaged { what: "the key of a payload's link" })?;
+        linked.retain(|(_, digest)| row.digest.is_empty() || row.digest == digest);
+        let mut batch = WriteBatch::default();
+        let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
+        for sealed in self.remove(&mut batch, &row.tenant, &linked)? {
+            let generation = sealed.iter().take(GENERATION_BYTES).copied().collect();
+            // The links are in the order of their entries, as are the rows of one generation.
+            let range = ranges.entry(generation).or_insert_with(|| RewriteRow { from: sealed.clone(), ..RewriteRow::default() });
+            range.to = [&sealed[..], &[0]].concat();
+        }
+        let range_key = rewrite_key(ErasureStage::RewriteRange, &id, row.index);
+        for range in ranges.values() {
+            batch.put_cf(self.family(REWRITES)?, [&range_key[..], &range.from].concat(), range.encode_to_vec());
+        }
+        if let Some(last) = links.last().filter(|_| links.len() == ROWS_PER_STEP) {
+            batch.put_cf(self.family(REWRITES)?, &key, RewriteRow { from: [&last[..], &[0]].concat(), ..row }.encode_to_vec());
+        } else {
+            batch.delete_cf(self.family(REWRITES)?, &key);
+            batch.put_cf(self.family(ERASED)?, id, ErasedRow { destroyed_unix_ns: now_unix_ns, ..self.erased(&id)? }.encode_to_vec());
+            // Another erasure may have deleted some of these payloads first. An empty range is done when the ranges before it are.
+            if !self.rewrites(ErasureStage::RewriteRange, 1)?.is_empty() {
+                batch.put_cf(self.family(REWRITES)?, range_key, RewriteRow::default().encode_to_vec());
+            }
+        }
+        self.write(batch).map(|()| true)
+    }
+
+    /// Returns this node's progress on the latest erasure of a scope.
+    ///
+    /// # Errors
+    /// [`VaultError`] when the disk fails.
+    pub fn erasure_status(&self, scope: &ErasureScope) -> Result<ErasureStatus, VaultError> {
+        if let ErasureScope::Subject(subject) = scope {
+            return self.destroyed(subject);
+        }
+        let id = scope_id(scope);
+        // Read first: the write that sets the time also queues the last ranges.
+        let row = self.erased(&id)?;
+        let (from, to) = (rewrite_key(ErasureStage::RewriteRange, &id, 0), rewrite_key(ErasureStage::RewriteRange, &id, u64::MAX));
+        if row.destroyed_unix_ns == 0 || !self.keys_in(REWRITES, &from, &to, 1)?.is_empty() {
+            return Ok(ErasureStatus::default());
+        }
+        Ok(ErasureStatus { by: row.index, unix_ns: row.destroyed_unix_ns, keys: 0, is_rewritten: true })
+    }
+}
