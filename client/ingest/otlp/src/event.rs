@@ -114,6 +114,12 @@ impl TraceSource {
     /// Makes the events of a trace.
     #[must_use]
     pub fn map(&self, trace: Trace) -> TraceEvents {
+        self.map_keeping(trace, |_| false)
+    }
+
+    /// Like [`Self::map`], but leaves the users for which `keeps` is true as they are, for a later filter that gives them their pseudonyms.
+    #[must_use]
+    pub fn map_keeping(&self, trace: Trace, keeps: fn(&str) -> bool) -> TraceEvents {
         let mut spans = trace.spans;
         let of_first_release = first_release::events(&spans);
         let tree = SpanTree::new(&spans);
@@ -123,7 +129,7 @@ impl TraceSource {
         } else {
             TraceAttribution::new(&spans, &tree)
         };
-        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms);
+        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms).keeping(keeps);
         let mut mapping = TraceMapper { source: self, spans: &spans, attribution: &seats, tree: &tree, is_live: trace.is_live };
         let is_orphan = |(at, span): &(usize, &Span)| span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none();
         let orphans = spans.iter().enumerate().filter(is_orphan).count() as u64;
@@ -136,7 +142,7 @@ impl TraceSource {
             if parts.is_empty() && !span.is_known {
                 events.leave_out(span);
             }
-            let made: Vec<_> = parts.into_iter().map(|part| self.event(span, part, &of_first_release)).collect();
+            let made: Vec<_> = parts.into_iter().map(|part| self.event(span, part, &of_first_release, keeps)).collect();
             // The sender of live telemetry was acknowledged long ago and cannot send less: the relay truncates such an event.
             let too_long = |event| if trace.is_live { None } else { checks::size_fault(event) };
             match made.iter().find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event))) {
@@ -156,8 +162,14 @@ impl TraceSource {
         events
     }
 
-    fn event(&self, span: &Span, part: EventDraft<'_>, of_first_release: &BTreeSet<(SpanId, SpanPhase)>) -> MappedEvent {
-        let attribution = self.attribution(part.scope);
+    fn event(
+        &self,
+        span: &Span,
+        part: EventDraft<'_>,
+        of_first_release: &BTreeSet<(SpanId, SpanPhase)>,
+        keeps: fn(&str) -> bool,
+    ) -> MappedEvent {
+        let attribution = self.attribution(part.scope, keeps);
         let trace_id = if span.is_traced { span.trace.0.to_vec() } else { Vec::new() };
         let event = v1::Event {
             event_id: event_id(span, part.moment),
@@ -191,8 +203,8 @@ impl TraceSource {
         }
     }
 
-    fn attribution(&self, scope: SessionScope<'_>) -> v1::Attribution {
-        let named = || scope.user.map(|user| self.pseudonyms.subject(&self.issuer, user));
+    fn attribution(&self, scope: SessionScope<'_>, keeps: fn(&str) -> bool) -> v1::Attribution {
+        let named = || scope.user.map(|user| if keeps(user) { user.to_owned() } else { self.pseudonyms.subject(&self.issuer, user) });
         let initiator = self.own.person.clone().or_else(named).map(|subject| v1::Principal {
             kind: v1::PrincipalKind::Human.into(),
             issuer: self.issuer.clone(),

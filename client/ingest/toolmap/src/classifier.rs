@@ -68,7 +68,13 @@ impl<'a> CallClassifier<'a> {
     /// Begins with nothing known. Users of `issuer` become subjects as `pseudonyms` says.
     #[must_use]
     pub fn new(map: &'a ToolMap, issuer: &'a str, pseudonyms: &'a Pseudonyms) -> Self {
-        Self { map, subjects: SubjectMapper { issuer, pseudonyms }, known: BTreeMap::new() }
+        Self { map, subjects: SubjectMapper { issuer, pseudonyms, keeps: |_| false }, known: BTreeMap::new() }
+    }
+
+    /// Leaves the users for which `keeps` is true as they are, for a later filter that gives them their pseudonyms.
+    #[must_use]
+    pub fn keeping(self, keeps: fn(&str) -> bool) -> Self {
+        Self { subjects: SubjectMapper { keeps, ..self.subjects }, ..self }
     }
 
     /// Tells whether the map says what a tool does.

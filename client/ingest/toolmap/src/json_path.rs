@@ -168,11 +168,12 @@ enum TemplatePart {
 pub(crate) struct SubjectMapper<'a> {
     pub(crate) issuer: &'a str,
     pub(crate) pseudonyms: &'a Pseudonyms,
+    pub(crate) keeps: fn(&str) -> bool,
 }
 
 impl SubjectMapper<'_> {
     pub(crate) fn subject(&self, user: &str) -> String {
-        self.pseudonyms.subject(self.issuer, user)
+        if (self.keeps)(user) { user.to_owned() } else { self.pseudonyms.subject(self.issuer, user) }
     }
 }
 
@@ -258,7 +259,7 @@ mod tests {
         let given = json!({"id": "A", "list": ["A", "B"], "long": "x".repeat(257), "line": "a\nb", "many": 7,
                            "path": format!("/home/ada/{}/.env", "deep/".repeat(60))});
         let seen = CallValues { arguments: &given, result: None, known: None, matched: None };
-        let subjects = SubjectMapper { issuer: "i", pseudonyms: &Pseudonyms::AsGiven };
+        let subjects = SubjectMapper { issuer: "i", pseudonyms: &Pseudonyms::AsGiven, keeps: |_| false };
         let fill = |text: &str| Template::try_from(text.to_owned()).unwrap().fill(&seen, subjects);
         assert_eq!(fill("x://{arguments.id}/{subject(arguments.many)}").as_deref(), Some("x://A/7"));
         let path = fill("file:{path(arguments.path)}").unwrap();
