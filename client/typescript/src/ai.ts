@@ -11,10 +11,11 @@ export interface ToolCall {
   readonly experimental_context?: unknown;
 }
 
-/** As for `ask`. `session` and `subject` may also be functions of what the SDK tells a tool of the call. */
-export interface GuardToolsOptions extends Omit<AskOptions, "session" | "subject" | "id" | "call_id" | "signal"> {
+/** As for `ask`. `session`, `subject` and `prompt` may also be functions of what the SDK tells a tool of the call. */
+export interface GuardToolsOptions extends Omit<AskOptions, "session" | "subject" | "prompt" | "id" | "call_id" | "signal"> {
   readonly session: string | ((call: ToolCall) => string);
   readonly subject?: string | ((call: ToolCall) => string) | undefined;
+  readonly prompt?: string | ((call: ToolCall) => string | undefined) | undefined;
   readonly relay?: Relay | undefined;
 }
 
@@ -36,12 +37,13 @@ export function guardTools<Tools extends Readonly<Record<string, object>>>(tools
   return Object.fromEntries(guarded) as Tools;
 }
 
-function asking(name: string, tool: Executable, { session, subject, relay, ...options }: GuardToolsOptions): Executable["execute"] {
+function asking(name: string, tool: Executable, { session, subject, prompt, relay, ...options }: GuardToolsOptions): Executable["execute"] {
   const ask = async (input: unknown, call: ToolCall): Promise<Permit> =>
     (relay ?? shared()).ask(name, input, {
       ...options,
       session: typeof session === "function" ? session(call) : session,
       subject: typeof subject === "function" ? subject(call) : subject,
+      prompt: typeof prompt === "function" ? prompt(call) : prompt,
       call_id: call.toolCallId,
       signal: call.abortSignal,
     });

@@ -2,9 +2,10 @@
 
 import { shared, type AskOptions, type Relay } from "./relay.js";
 
-/** As for `ask`. `session` may also be a function that returns the agent's run. */
-export interface GuardOptions extends Omit<AskOptions, "session" | "id" | "call_id"> {
+/** As for `ask`. `session` and `prompt` may also be functions, which are called for each call. */
+export interface GuardOptions extends Omit<AskOptions, "session" | "prompt" | "id" | "call_id"> {
   readonly session: string | (() => string);
+  readonly prompt?: string | (() => string | undefined) | undefined;
   readonly relay?: Relay | undefined;
 }
 
@@ -16,11 +17,12 @@ export interface GuardOptions extends Omit<AskOptions, "session" | "id" | "call_
 export function guarded<Given extends [given?: object], Result>(
   tool: string,
   call: (...given: Given) => Result | PromiseLike<Result>,
-  { session, relay, ...options }: GuardOptions,
+  { session, prompt, relay, ...options }: GuardOptions,
 ): (...given: Given) => Promise<Result> {
   return async (...given) => {
     const run = typeof session === "function" ? session() : session;
-    const permit = await (relay ?? shared()).ask(tool, given[0] ?? {}, { ...options, session: run });
+    const asked = typeof prompt === "function" ? prompt() : prompt;
+    const permit = await (relay ?? shared()).ask(tool, given[0] ?? {}, { ...options, session: run, prompt: asked });
     return permit.run(() => call(...given));
   };
 }

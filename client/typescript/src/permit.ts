@@ -1,6 +1,7 @@
 /** A call that may run. */
 
 import type { Answer } from "./answer.js";
+import { toJson } from "./transport.js";
 
 export type Status = "succeeded" | "failed" | "cancelled" | "timed_out" | "unknown";
 
@@ -62,7 +63,7 @@ export function failure(error: unknown): [Status, { error_type: string }] {
 
 function isJson(value: unknown): boolean {
   try {
-    return value !== null && (JSON.stringify(value) as string | undefined) !== undefined;
+    return value !== null && toJson(value) !== undefined;
   } catch {
     return false;
   }

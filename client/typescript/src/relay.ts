@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { answerOf, refusalOf, type Answer, type Said } from "./answer.js";
 import { Permit, type Outcome } from "./permit.js";
+import { currentPrompt } from "./prompt.js";
 import { send } from "./transport.js";
 
 const ADDRESS = "http://127.0.0.1:7460";
@@ -26,6 +27,8 @@ export interface AskOptions {
   readonly server?: string | undefined;
   /** The id that the agent gave the call: hooks and telemetry name the same one. */
   readonly call_id?: string | undefined;
+  /** What the agent was asked. Default: that of `withPrompt`. A relay of release 0.2 refuses a call that has one. */
+  readonly prompt?: string | undefined;
   /** How long to wait for an approval that is needed. */
   readonly wait_s?: number | undefined;
   readonly timeout_s?: number | undefined;
@@ -61,9 +64,9 @@ export class Relay {
    *
    * Rejects with NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
    */
-  async ask(tool: string, given: unknown, { wait_s = 0, timeout_s = TIMEOUT_S, signal, ...of }: AskOptions): Promise<Permit> {
+  async ask(tool: string, given: unknown, { wait_s = 0, timeout_s = TIMEOUT_S, signal, prompt = currentPrompt(), ...of }: AskOptions): Promise<Permit> {
     const id = of.id ?? randomUUID();
-    const question = { ...of, id, tool, arguments: given, timeout_ms: Math.max(1, Math.round(timeout_s * 1000)) };
+    const question = { ...of, ...(prompt && { prompt }), id, tool, arguments: given, timeout_ms: Math.max(1, Math.round(timeout_s * 1000)) };
     let answer = await this.#answer(id, "POST", "/v1/ask", question, timeout_s, signal);
     const until = performance.now() + wait_s * 1000;
     for (;;) {

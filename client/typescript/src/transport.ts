@@ -21,7 +21,7 @@ export interface Request {
 
 /** Sends a request, and returns the status and the object that came back. */
 export async function send(of: Request): Promise<[status: number, said: Said]> {
-  const body = of.body === undefined ? undefined : JSON.stringify(of.body);
+  const body = of.body === undefined ? undefined : toJson(of.body);
   const request = open(of);
   const limit = setTimeout(() => {
     request.destroy(new Error(`nothing came within ${String(of.timeout_s)} s`));
@@ -40,6 +40,15 @@ export async function send(of: Request): Promise<[status: number, said: Said]> {
   } finally {
     clearTimeout(limit);
   }
+}
+
+/** Like `JSON.stringify`, which refuses a `bigint` and drops what is in a `Map` or a `Set`. */
+export function toJson(value: unknown): string | undefined {
+  return JSON.stringify(value, (_, item: unknown): unknown => {
+    if (typeof item === "bigint") return item.toString();
+    if (item instanceof Map) return Object.fromEntries(item);
+    return item instanceof Set ? [...item] : item;
+  });
 }
 
 function open({ address, token, method, path, signal }: Request): ClientRequest {

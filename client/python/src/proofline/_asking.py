@@ -33,6 +33,7 @@ class Asking:
     wait_s: float = 0
     timeout_s: float = 3
     relay: Relay | None = None
+    prompt: str | Callable[[Any], str] | None = None
 
     def ask(self, call: Call) -> Permit:
         """Ask about a call, as `Relay.ask` does."""
@@ -49,6 +50,7 @@ class Asking:
             subject=_of(self.subject, call),
             server=call.server,
             call_id=call.call_id,
+            prompt=_of(self.prompt, call),
             wait_s=self.wait_s,
             timeout_s=self.timeout_s,
         )

@@ -17,13 +17,14 @@ def guarded(
     *,
     session: str | Callable[[], str],
     tool: str | None = None,
+    prompt: str | Callable[[], str | None] | None = None,
     relay: Relay | None = None,
     **options: Any,
 ) -> Callable[[Function], Function]:
     """Ask before each call of a function, and report what came of it. Works with `async` functions, too.
 
-    `session` is the agent's run, or a function that returns it. `tool` is the function's name unless it is given.
-    Other options are those of `ask`.
+    `session` is the agent's run, or a function that returns it, and so is `prompt`. `tool` is the function's name
+    unless it is given. Other options are those of `ask`.
     """
 
     def guard(function: Function) -> Function:
@@ -34,7 +35,8 @@ def guarded(
             bound = signature.bind(*args, **kwargs)
             arguments = {key: value for key, value in bound.arguments.items() if key not in ("self", "cls")}
             run = session() if callable(session) else session
-            return (relay or shared()).ask(name, arguments, session=run, **options)
+            asked = prompt() if callable(prompt) else prompt
+            return (relay or shared()).ask(name, arguments, session=run, prompt=asked, **options)
 
         if inspect.iscoroutinefunction(function):
 

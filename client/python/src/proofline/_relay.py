@@ -16,6 +16,9 @@ from types import TracebackType
 from typing import Any
 from urllib.parse import urlsplit
 
+from ._json import encodable
+from ._prompt import checked, current_prompt
+
 ADDRESS = "http://127.0.0.1:7460"
 OK = range(200, 300)
 # The relay answers within the time that it is given; beyond that it hangs.
@@ -111,13 +114,15 @@ class Relay:
         subject: str | None = None,
         server: str | None = None,
         call_id: str | None = None,
+        prompt: str | None = None,
         wait_s: float = 0,
         timeout_s: float = 3,
         id: str | None = None,
     ) -> Permit:
         """Ask whether a tool may be called. Returns only with a yes; `wait_s` waits for an approval that is needed.
 
-        `call_id` is the id that the agent gave the call: hooks and telemetry name the same one.
+        `call_id` is the id that the agent gave the call: hooks and telemetry name the same one. `prompt` is what the
+        agent was asked, by default that of `using_prompt`; a relay of release 0.2 refuses a call that has one.
 
         Raises NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
         """
@@ -126,11 +131,12 @@ class Relay:
             "id": id,
             "session": session,
             "tool": tool,
-            "arguments": arguments,
+            "arguments": encodable(arguments),
             "agent": agent,
             "subject": subject,
             "server": server,
             "call_id": call_id,
+            "prompt": (current_prompt() if prompt is None else checked(prompt)) or None,
             "timeout_ms": max(1, round(timeout_s * 1000)),
         }
         body = {name: value for name, value in question.items() if value is not None}
@@ -234,8 +240,8 @@ class Permit:
             return False
         self._reported = True
         said = {"status": status, "duration_ms": round((time.monotonic() - self._began) * 1000), **outcome}
-        if result is not None and _is_json(result):
-            said["result"] = result
+        if result is not None:
+            said["result"] = _result(result)
         return self.relay.report(self.answer.id, said)
 
     def __enter__(self) -> Permit:
@@ -250,12 +256,12 @@ class Permit:
             self.report("failed", error_type=kind.__name__)
 
 
-def _is_json(value: Any) -> bool:
+def _result(value: Any) -> Any:
+    """The tool has run, so its outcome is reported whatever its result does when it is read."""
     try:
-        json.dumps(value)
-    except (TypeError, ValueError, RecursionError):
-        return False
-    return True
+        return encodable(value)
+    except Exception as error:
+        return f"<{type(value).__name__} has no JSON form: {type(error).__name__}>"
 
 
 def _token() -> str | None:

@@ -29,6 +29,7 @@ class ProoflineMiddleware(AgentMiddleware):
         *,
         session: str | Callable[[ToolCallRequest], str] | None = None,
         subject: str | Callable[[ToolCallRequest], str] | None = None,
+        prompt: str | Callable[[ToolCallRequest], str] | None = None,
         name_agents: bool = False,
         wait_s: float = 0,
         timeout_s: float = 3,
@@ -41,7 +42,7 @@ class ProoflineMiddleware(AgentMiddleware):
         for `ask`.
         """
         super().__init__()
-        self._asking = Asking(session, subject, name_agents, wait_s, timeout_s, relay)
+        self._asking = Asking(session, subject, name_agents, wait_s, timeout_s, relay, prompt)
 
     def wrap_tool_call(self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]) -> Any:
         """Run a tool only if the ledger allows the call."""
@@ -89,7 +90,7 @@ def _refusal(request: ToolCallRequest, refused: NotAllowed) -> ToolMessage:
 def _on_result(result: Any) -> dict[str, Any]:
     """A tool that fails may also give a message that says so."""
     if not isinstance(result, ToolMessage):
-        return {"status": "succeeded"}
+        return {"status": "succeeded", "result": result}
     return {"status": "failed" if result.status == "error" else "succeeded", "result": parsed(result.content)}
 
 

@@ -51,6 +51,7 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
     *,
     session: str | Callable[[ToolContext[Any]], str] | None = None,
     subject: str | Callable[[ToolContext[Any]], str] | None = None,
+    prompt: str | Callable[[ToolContext[Any]], str] | None = None,
     name_agents: bool = False,
     wait_s: float = 0,
     timeout_s: float = 3,
@@ -67,7 +68,7 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
     """
     if not isinstance(agent, AgentBase):
         raise TypeError(f"an agent of the OpenAI Agents SDK is needed, not {type(agent).__name__}")
-    _Guard(Asking(session, subject, name_agents, wait_s, timeout_s, relay)).follow(agent)
+    _Guard(Asking(session, subject, name_agents, wait_s, timeout_s, relay, prompt)).follow(agent)
     return agent
 
 

@@ -11,7 +11,7 @@ from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode
 from langgraph.types import Command, interrupt
 
-from proofline import Relay
+from proofline import Relay, using_prompt
 from proofline.langchain import ProoflineMiddleware
 
 TASK = {"messages": [("user", "Clean up.")]}
@@ -162,3 +162,15 @@ def test_a_graph_of_ones_own_asks_in_its_tool_node(relay):
     state = graph.compile().invoke({"messages": [AIMessage("", tool_calls=[call])]}, THREAD)
     assert last_tool_message(state).content == "drop: deny"
     assert not ran
+
+
+@pytest.mark.parametrize("invoke", [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))])
+def test_the_prompt_reaches_the_threads_of_the_graph(relay, invoke):
+    def search(text: str) -> str:
+        """Search."""
+        return text
+
+    ask = ProoflineMiddleware(relay=relay.client())
+    with using_prompt("Clean up."):
+        invoke(create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]), THREAD)
+    assert [question["prompt"] for question in relay.questions] == ["Clean up."]
