@@ -52,6 +52,17 @@ impl EventFilter {
         is_changed
     }
 
+    /// Filters the names that bind a session, as for a session that no ledger knows yet.
+    pub fn filter_new_names(&self, event: &mut v1::Event) {
+        session_ids(event).for_each(|id| *id = self.id(id).into_owned());
+        if let Some(initiator) = event.attribution.as_mut().and_then(|it| it.initiator.as_mut()) {
+            initiator.issuer = self.id(&initiator.issuer).into_owned();
+            if initiator.kind() != v1::PrincipalKind::Agent {
+                initiator.subject = self.id(&initiator.subject).into_owned();
+            }
+        }
+    }
+
     /// Returns whether [`Self::filter`] would change an event, which does not depend on the key. The event stays as it is.
     pub fn would_change(&self, event: &mut v1::Event) -> bool {
         let mut would_change = false;

@@ -89,6 +89,20 @@ impl TenantKeys {
         if keys.is_empty() { Err(malformed(1)) } else { Ok(keys) }
     }
 
+    /// Creates a file with one new key, unless it exists, and returns the file's first key.
+    ///
+    /// # Errors
+    /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
+    pub fn create_file(path: &Path) -> Result<PseudonymKey, PrivacyError> {
+        match random_key().and_then(|key| write(path, &[key], IfExists::Kept)) {
+            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => Err(PrivacyError::KeyFile { path: path.to_owned(), source }),
+            // Of two programs that create a key at once, both use the one that was written first.
+            Ok(()) | Err(_) => {
+                Self::read_file(path)?.into_iter().next().ok_or_else(|| PrivacyError::KeyForm { path: path.to_owned(), line: 1 })
+            }
+        }
+    }
+
     /// Returns a tenant's pseudonym keys, the current one first. Creates none.
     ///
     /// # Errors
@@ -172,20 +186,19 @@ impl TenantKeys {
         Ok(KeyReport { pseudonym, older, digest: existing(DIGEST_FILE, self.files(tenant, DIGEST_FILE)?)?.0 })
     }
 
-    /// Of two programs that create a key at once, both use the one that was written first.
+    /// Creates a key in the first directory that is writable.
     fn create(&self, tenant: &str, name: &str) -> Result<PseudonymKey, PrivacyError> {
-        let mut paths = self.files(tenant, name)?.into_iter().peekable();
-        loop {
-            let path = paths.next().map_or_else(|| self.shared_file(tenant, name), Ok)?;
-            let is_read_only = |error: &io::Error| {
-                matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::NotADirectory)
-            };
-            match random_key().and_then(|key| write(&path, &[key], IfExists::Kept)) {
-                Err(error) if is_read_only(&error) && paths.peek().is_some() => {}
-                Err(source) if source.kind() != io::ErrorKind::AlreadyExists => return Err(PrivacyError::KeyFile { path, source }),
-                Ok(()) | Err(_) => return Self::read_file(&path)?.into_iter().next().ok_or(PrivacyError::KeyForm { path, line: 1 }),
+        use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+        let mut paths = self.files(tenant, name)?;
+        let last = paths.pop().map_or_else(|| self.shared_file(tenant, name), Ok)?;
+        for path in paths {
+            match Self::create_file(&path) {
+                Err(PrivacyError::KeyFile { source, .. })
+                    if matches!(source.kind(), PermissionDenied | ReadOnlyFilesystem | NotADirectory) => {}
+                created => return created,
             }
         }
+        Self::create_file(&last)
     }
 
     fn pseudonym_files(&self, tenant: &str) -> Result<Vec<PathBuf>, PrivacyError> {

@@ -7,8 +7,10 @@ use std::collections::HashMap;
 
 use proofline_privacy::{rename_initiator, session_ids};
 use proofline_proto::v1;
+use tonic::Code;
 
 use super::{Privacy, PrivacyError};
+use crate::connection::{client::Link, retry::CallError};
 
 /// The cache holds between this many sessions and twice as many.
 const CACHED_SESSIONS: usize = 8_192;
@@ -107,9 +109,19 @@ impl Privacy {
         Ok(binding)
     }
 
-    async fn fetch_binding(&self, _collector_id: &str, tenant: &str, session_id: &str) -> Result<Binding, PrivacyError> {
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: tenant.to_owned(), id: session_id.to_owned() };
-        let statuses = self.client.containment_statuses(tenant, &[target], 0).await?;
-        Ok(Binding { is_known: statuses.into_iter().flatten().any(|status| !status.agent_id.is_empty()), initiator: None })
+    /// Nodes before release 0.3.0 cannot say, so there every session counts as new.
+    async fn fetch_binding(&self, collector_id: &str, tenant: &str, session_id: &str) -> Result<Binding, PrivacyError> {
+        let (collector_id, tenant_id, session_id) = (collector_id.to_owned(), tenant.to_owned(), session_id.to_owned());
+        let request = &v1::GetSessionBindingRequest { collector_id, tenant_id, session_id };
+        match self.client.call(|link: Link| async move { link.ingest_api().get_session_binding(request.clone()).await }).await {
+            Ok(response) => Ok(Binding { is_known: response.known, initiator: response.initiator }),
+            // The ledger rejects the event of another tenant, or with an invalid id, and says why.
+            Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => Ok(Binding::default()),
+            Err(error) => Err(error.into()),
+        }
     }
+}
+
+fn is_without_binding(code: Code) -> bool {
+    matches!(code, Code::Unimplemented | Code::PermissionDenied | Code::InvalidArgument)
 }

@@ -41,6 +41,13 @@ pub(super) struct Guard<'t> {
     flow: OnceCell<Flow<'t>>,
 }
 
+/// Whether a shell expands the variables in a value.
+#[derive(Clone, Copy)]
+enum Quoting {
+    Literal,
+    Expanded,
+}
+
 /// What the texts do with data.
 struct Flow<'t> {
     runs_data: bool,
@@ -64,13 +71,19 @@ impl<'t> Guard<'t> {
         if secret.evidence == Evidence::Format {
             return vec![secret.range.clone()];
         }
-        let is_plain_word = words::is_program_like(value) && is_command_position(head, secret.evidence);
-        if is_plain_word { Vec::new() } else { pieces(value, secret.range.start) }
+        // An operator's pattern may match any word, and only a flag says that the word after it is a value.
+        let is_argument = head.ends_with(char::is_whitespace) && !head.split_whitespace().last().is_some_and(|word| word.starts_with('-'));
+        let is_word = is_command_position(head, secret.evidence) || (secret.evidence == Evidence::Pattern && is_argument);
+        if is_word && words::is_program_like(value) {
+            return Vec::new();
+        }
+        let value = if after(text, secret.range.end).starts_with(['(', '{']) { value.trim_end_matches('$') } else { value };
+        pieces(value, secret.range.start, if head.ends_with('\'') { Quoting::Literal } else { Quoting::Expanded })
     }
 
     /// Returns the parts of a JSON member's value that may be masked.
     pub(super) fn maskable_member(&self, name: &str, value: &str) -> Vec<Range<usize>> {
-        if self.may_be_used("", Some(name), value) { Vec::new() } else { pieces(value, 0) }
+        if self.may_be_used("", Some(name), value) { Vec::new() } else { pieces(value, 0, Quoting::Literal) }
     }
 
     /// Returns whether a value may end up as a command, or as an argument that is no credential.
@@ -103,12 +116,18 @@ impl<'t> Flow<'t> {
 }
 
 /// Splits a value at shell syntax. One word is masked whole; of several, only those that cannot be part of a command line.
-fn pieces(value: &str, start: usize) -> Vec<Range<usize>> {
+fn pieces(value: &str, start: usize, quoting: Quoting) -> Vec<Range<usize>> {
     let is_visible = |word: &str| word.is_empty() || words::is_command(word) || words::is_path(word) || words::is_recipient(word);
-    // `Pa$$w0rd` is one word, and `a$HOME` is two.
+    // `Pa$$w0rd` is one word, and `a$HOME` is two. Outer quotes may expand what looks literal.
     let expands = |at: usize| {
         let name = leading(after(value, at + 1), words::is_name_char);
-        at == 0 || after(value, at + 1).starts_with(['(', '{', '\'']) || name.bytes().take(2).filter(u8::is_ascii_uppercase).count() == 2
+        let is_variable = match quoting {
+            Quoting::Literal => name.bytes().take(2).filter(u8::is_ascii_uppercase).count() == 2,
+            Quoting::Expanded => {
+                name.starts_with(|it: char| !it.is_ascii_digit()) && trailing(window(value, at, 8), |it| it == '$').len().is_multiple_of(2)
+            }
+        };
+        at == 0 || is_variable || after(value, at + 1).starts_with(['(', '{', '\''])
     };
     let is_syntax =
         |&(at, it): &(usize, char)| it.is_whitespace() || it.is_control() || "\"'`;|&<>(){}\\".contains(it) || (it == '$' && expands(at));

@@ -90,6 +90,11 @@ impl<'t> Scanner<'t> {
             return None;
         }
         let kind = kind_of_name(name.trim_start_matches('-'))?;
+        // `secret:prod/db` names a resource, and is no secret itself.
+        let is_scheme = separator == ":" && name_end + 1 == found.end && kind != "password" && !name.starts_with(['x', 'X']);
+        if is_scheme && !after(self.text, found.end).starts_with(['"', '\'']) {
+            return None;
+        }
         let is_in_query = separator == "=" && head.ends_with(['?', '&', '#']);
         let Value { range, text: value, is_quoted } = self.value(found.end, if is_in_query { "#" } else { "" })?;
         if is_in_query {

@@ -65,7 +65,7 @@ pub(super) fn is_placeholder(value: &str) -> bool {
     let is_variable = value.starts_with('%') && (value.len() == 2 || value.ends_with('%') || value.starts_with("%("));
     (value.starts_with(['$', '<', '{', '`']) && !is_hash)
         || is_variable
-        || value.chars().all(|it| "*.xX-_?…".contains(it))
+        || value.chars().all(|it| "*.-_?…".contains(it) || (value.len() >= 3 && "xX".contains(it)))
         || is_listed("true false null nil none undefined", value)
 }
 
