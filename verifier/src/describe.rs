@@ -2,10 +2,15 @@
 //!
 //! A report has room for [`entry`]. A table cell takes [`event_summary`], or a kind and [`event_detail`] in two columns.
 
+mod content;
+mod quantity;
+
 use proofline_proto::v1::{self, event::Body as EventBody};
 use prost::Message as _;
 use v1::entry_core::Body;
 
+pub use self::content::{ContentText, dropped};
+pub use self::quantity::{Quantities, QuantityTally, grouped};
 use crate::completeness::EntryKeys;
 use crate::entry::LogEntry;
 use crate::registry::command_in_words;
@@ -24,10 +29,11 @@ pub fn entry(entry: &LogEntry) -> String {
     }
 }
 
-/// Describes an event in one short phrase: its action, its first resource, and any amount of money.
+/// Describes an event in one short phrase: its action, its first resource, and any amount of money and number of records.
 #[must_use]
 pub fn event_summary(body: &EventBody) -> String {
     let kind_and_detail = || format!("{} {}", event_kind(body), event_detail(body));
+    let records = quantity::records(Quantities::of(body).records).map(|records| format!(", {records}")).unwrap_or_default();
     match body {
         EventBody::ActionIntent(it) => {
             let tool = it.tool.as_ref().map(|tool| tool.name.clone()).filter(|name| !name.is_empty());
@@ -35,9 +41,9 @@ pub fn event_summary(body: &EventBody) -> String {
         }
         EventBody::ActionOutcome(it) => {
             let resources = it.accesses.iter().filter_map(|access| access.resource.as_ref());
-            phrase(format!("outcome: {}", outcome(it.status(), &it.error_type)), resources, it.amount_minor)
+            phrase(format!("outcome: {}", outcome(it.status(), &it.error_type)), resources, it.amount_minor) + &records
         }
-        EventBody::DataAccess(it) => phrase(verb(it.verb()), it.resource.iter(), 0),
+        EventBody::DataAccess(it) => phrase(verb(it.verb()), it.resource.iter(), 0) + &records,
         EventBody::CredentialUsed(it) => phrase(kind_and_detail(), it.target.iter(), 0),
         _ => kind_and_detail().trim_end().to_owned(),
     }

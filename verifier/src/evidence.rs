@@ -29,6 +29,7 @@ use crate::tlog_proof::{TLOG_PROOF_HEADER, TlogProof, TlogProofError};
 use crate::tree::{TreeError, parse_path};
 use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
+pub(crate) use bundle::{DisclosedPayloads, Disclosure};
 pub use bundle::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_evidence};
 pub use inherited_rows::{InheritedRows, verify_inherited_row};
 pub use receipt::verify_cose_receipt;

@@ -4,6 +4,7 @@
 //! reverse or hide the text around it.
 
 mod appendix;
+mod content;
 mod findings;
 mod graph;
 mod mapping;
@@ -23,7 +24,7 @@ use crate::completeness::{EntryKeys, LineageQuery};
 use crate::consistency::HeldCheckpoint;
 use crate::coverage::Watch;
 use crate::entry::LogEntry;
-use crate::evidence::verify_with_entries;
+use crate::evidence::{DisclosedPayloads, verify_with_entries};
 use crate::policy::Policy;
 use crate::report::{EvidenceKind, Integrity, Report};
 use findings::Findings;
@@ -67,7 +68,7 @@ impl HtmlReport {
         let mut content = ReportContent::default();
         let (report, question) = verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
         if report.integrity() == Integrity::Verified {
-            self.articles.push(content.article(file_name(name), &report, question.as_ref()));
+            self.articles.push(content.article(file_name(name), &report, question.as_ref(), DisclosedPayloads::open(file).as_ref()));
         } else {
             self.refuse(name, &report);
         }
@@ -107,6 +108,7 @@ fn file_name(path: &str) -> &str {
 impl ReportContent {
     fn add(&mut self, entry: &LogEntry) {
         self.tally.add(entry);
+        self.summary.quantities.add(entry);
         if is_about_watching(entry) {
             return;
         }
@@ -149,7 +151,7 @@ impl ReportContent {
         }
     }
 
-    fn article(mut self, name: &str, report: &Report, question: Option<&LineageQuery>) -> String {
+    fn article(mut self, name: &str, report: &Report, question: Option<&LineageQuery>, payloads: Option<&DisclosedPayloads<'_>>) -> String {
         self.merge_duplicates();
         let sessions: BTreeSet<_> = self.rows.iter().map(|row| row.session.as_str()).filter(|it| !it.is_empty()).collect();
         let shown = DisplayOptions { sessions: sessions.len() > 1, issuers: self.summary.has_issuers() };
@@ -160,7 +162,7 @@ impl ReportContent {
             summary::badges(report, question, self.tally.entries == 0),
             self.summary.paragraph(report, question, shown),
             warnings,
-            self.render_tables(shown),
+            self.render_tables(shown, payloads),
             self.lineage(),
             self.tally.mapping(&self.findings),
             appendix::appendix(report),
@@ -170,11 +172,11 @@ impl ReportContent {
     }
 
     /// Renders denials, timeline and findings; empty if there are no entries.
-    fn render_tables(&self, options: DisplayOptions) -> String {
+    fn render_tables(&self, options: DisplayOptions, payloads: Option<&DisclosedPayloads<'_>>) -> String {
         if self.rows.is_empty() {
             return String::new();
         }
-        [self.findings.denials(options), timeline::timeline(&self.rows, self.omitted, options), self.findings.by_rule()].concat()
+        [self.findings.denials(options), timeline::timeline(&self.rows, self.omitted, options, payloads), self.findings.by_rule()].concat()
     }
 
     fn lineage(&self) -> String {

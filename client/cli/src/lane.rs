@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Collector, LaneName, LaneSigner, Proposer};
+use proofline_client::{Collector, LaneName, LaneSigner, Privacy, Proposer};
 use proofline_views::Connection;
 
 use crate::{
@@ -36,13 +36,20 @@ impl CollectorArguments {
     pub(crate) fn open(&self, lane: u32, connection: &Connection) -> Result<Collector> {
         let (signer, directory) = self.signer(lane, connection)?;
         let context = || format!("the journal of collector {:?}, lane {lane}", signer.name().collector_id);
-        Collector::open(connection.client.clone(), signer.clone(), &directory.join(format!("lane-{lane}"))).with_context(context)
+        let collector = Collector::open(connection.client.clone(), signer.clone(), &directory.join(format!("lane-{lane}")));
+        Ok(collector.with_context(context)?.with_privacy(self.privacy(connection)))
     }
 
     /// Takes a free lane for a proposal.
     pub(crate) fn proposer(&self, connection: &Connection) -> Result<Proposer> {
         let (signer, directory) = self.signer(0, connection)?;
-        Ok(Proposer::open(&connection.client, &signer, &directory, 1)?)
+        let privacy = self.privacy(connection);
+        Ok(Proposer::open_with(&connection.client, &signer, &directory, 1, |collector| collector.with_privacy(privacy.clone()))?)
+    }
+
+    /// Earlier imports left their pseudonym key beside the journals.
+    fn privacy(&self, connection: &Connection) -> Privacy {
+        Privacy::new(&connection.client, &self.journals(connection))
     }
 
     fn signer(&self, lane: u32, connection: &Connection) -> Result<(LaneSigner, PathBuf)> {

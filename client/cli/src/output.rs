@@ -2,6 +2,7 @@
 
 mod entry_table;
 mod lines;
+mod transcript;
 
 use std::io::{self, Write as _};
 
@@ -13,6 +14,7 @@ use serde_json::Value;
 pub(crate) use self::{
     entry_table::{EntryRow, entry_table},
     lines::lines,
+    transcript::{Length, content_block, text_block, transcript},
 };
 use crate::{arguments::OutputFormat, exit::Exit};
 

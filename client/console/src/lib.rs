@@ -9,6 +9,7 @@
 
 mod auth;
 mod containment_state;
+mod content;
 mod context;
 mod export;
 mod forecast;

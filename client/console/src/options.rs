@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use anyhow::Result;
 use futures::future::BoxFuture;
 use proofline_proto::v1;
-use proofline_traces::Pseudonyms;
 use proofline_views::Connection;
 
 /// Where the console listens, and how a browser gets a session.
@@ -24,8 +23,6 @@ pub struct ConsoleOptions {
     pub tenant: Option<String>,
     /// Without one the console only reads.
     pub signer: Option<SignerKey>,
-    /// The keys of imports, to find people by their own ids.
-    pub pseudonyms: Vec<Pseudonyms>,
     /// The profile that commands use without `--profile`.
     pub default_profile: Option<PathBuf>,
     pub operations: Box<dyn Operations>,

@@ -65,6 +65,7 @@ pub(crate) async fn serve(listener: TcpListener, gate: AuthGate, console: Consol
         .route("/live", get(live))
         .route("/file", get(file).post(upload))
         .route("/sign", post(signed))
+        .route("/content", post(content))
         .route("/export", post(exported))
         .route("/", get(page))
         .route("/{page}", get(page))
@@ -174,6 +175,18 @@ fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
 async fn signed(State(site): SharedState, form: Bytes) -> Response {
     let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
     onward(&at, sign::submit(&at).await)
+}
+
+async fn content(State(site): SharedState, form: Bytes) -> Response {
+    let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
+    let Some(view) = site.view(&at) else {
+        return onward(&at, Err(anyhow!("the page had expired, and was loaded again: click once more")));
+    };
+    // A slow read arrives as an update of the page.
+    match timeout(REST_WITHIN, view.read_content()).await {
+        Ok(Err(error)) => onward(&at, Err(error.context("nothing was read"))),
+        Ok(Ok(())) | Err(_) => Redirect::to(local(at.query.text("back"))).into_response(),
+    }
 }
 
 async fn exported(State(site): SharedState, form: Bytes) -> Response {

@@ -12,8 +12,10 @@ use proofline_client::{Signatory, is_locked, read_key_with, sign_command};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, decode_canonical};
 use proofline_views::{
+    Listing, approval,
     clock::{SECOND_NS, now_ns},
     command_file::{COMMAND_LIFETIME, CommandFile},
+    names,
 };
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -99,7 +101,13 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
         }
         return Ok(command);
     }
-    let (action, by) = (action(&at.query)?, signatory(at).await?);
+    let (action, by) = (names::private_action(action(&at.query)?, at.connection()).await?, signatory(at).await?);
+    if let Action::ResolveApproval(it) = &action
+        && it.verdict() == v1::Verdict::Allow
+        && let Some(request) = approval::find(it.intent_index, &it.tenant_id, Listing::All, at.connection()).await?.value
+    {
+        names::check_approvers(&request, std::slice::from_ref(&by.operator_id), at.connection()).await?;
+    }
     let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
     let logs = at.connection().client.learn_logs().await?;
     CommandFile::new(sign_command(logs.newest_origin(), action, SystemTime::now() + life, &[by])?)

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_client::{ErrorKind, TracedPage};
 use proofline_proto::v1::{self, Dimension, LineageDirection};
-use proofline_verifier::{DEPTH_MAX, LogEntry, rfc3339_of_nanoseconds};
+use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Basis, WithBasis,
     action::{Action, is_blocked},
@@ -95,6 +95,7 @@ impl<S: Screen> View<S> {
     /// Runs a lineage query, and shows each page once it is verified.
     pub(crate) async fn trace(&self, part: fn(&mut S) -> &mut LineageTrace, params: &QueryParams) -> Result<()> {
         let (query, purpose) = parse_query(&self.tenant, params)?;
+        let query = views::names::query(query, self.connection()).await?;
         self.update(|screen| part(screen).0 = LiveLineage::new(&query));
         let add_page = |page: &TracedPage, _: &str| self.update(|screen| part(screen).0.add_page(&page.verified));
         let proof = match views::lineage::trace(query, purpose, self.connection(), add_page).await {
@@ -179,7 +180,8 @@ impl LineageTrace {
                         } @else {
                             (words(outcome.report.status())) " " (text(&outcome.report.error_type))
                         }
-                        " " small { (at.entry(outcome.index)) } (unverified(&outcome.basis))
+                        @for quantity in Quantities::of_outcome(outcome.report).phrases() { " " strong { (quantity) } }
+                        " " small.muted.tight { "(entry " (at.entry(outcome.index)) ")" } (unverified(&outcome.basis))
                     } @else if action.lacks_outcome() {
                         span.muted { (if names_session { "–" } else { self.none("none recorded") }) }
                     }

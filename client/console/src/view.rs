@@ -10,15 +10,22 @@ use anyhow::Result;
 use maud::Markup;
 use proofline_verifier::LogEntry;
 use proofline_views::entry::TenantStream;
-use tokio::{sync::watch, task::AbortHandle, time::sleep};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::AbortHandle,
+    time::{sleep, timeout},
+};
 
 use crate::{
+    content::{ContentRequest, ContentState},
     context::{RequestContext, locked},
     layout::{self, PageContent, StreamStatus, ViewStatus},
 };
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// A page forgets content after this long, so that it does not outlive an erasure.
+const CONTENT_KEPT: Duration = Duration::from_mins(10);
 
 /// One kind of page, as the data that it has loaded so far.
 pub(crate) trait Screen: Default + Send + 'static {
@@ -36,6 +43,13 @@ pub(crate) trait Screen: Default + Send + 'static {
     fn tick(_view: &View<Self>) -> impl Future<Output = ()> + Send {
         async {}
     }
+
+    /// Says which content the page's button reads.
+    fn content_request(&self, _at: &RequestContext) -> Option<ContentRequest> {
+        None
+    }
+
+    fn set_content(&mut self, _content: ContentState) {}
 
     fn show(&self, at: &RequestContext) -> PageContent;
 }
@@ -73,7 +87,7 @@ impl<S: Screen> View<S> {
         self.update(|screen| *part(screen) = answer);
     }
 
-    async fn run(self) {
+    async fn run(self, clicks: mpsc::Receiver<oneshot::Sender<()>>) {
         // An alert may arrive before this node has published its entry. If this fails, each response still says where it ends.
         drop(self.connection().with_short_timeout().client.all_published().await);
         // Taken before the query, so that no entry falls between the result and the stream.
@@ -90,7 +104,25 @@ impl<S: Screen> View<S> {
                 S::tick(&self).await;
             }
         };
-        tokio::join!(self.follow(from), checking);
+        tokio::join!(self.follow(from), checking, self.read_content(clicks));
+    }
+
+    /// Reads content once for each click, and never otherwise.
+    async fn read_content(&self, mut clicks: mpsc::Receiver<oneshot::Sender<()>>) {
+        loop {
+            match timeout(CONTENT_KEPT, clicks.recv()).await {
+                Ok(Some(done)) => {
+                    if let Some(request) = self.read(|it| it.content_request(self)) {
+                        let content = request.read(self).await;
+                        self.update(|it| it.set_content(content));
+                    }
+                    // The browser may have gone.
+                    let _ = done.send(());
+                }
+                Ok(None) => return,
+                Err(_) => self.update(|it| it.set_content(ContentState::NotRead)),
+            }
+        }
     }
 
     async fn check_checkpoint(&self) -> Option<u64> {
@@ -142,6 +174,7 @@ pub(crate) struct ViewHandle {
     pub(crate) status: watch::Receiver<ViewStatus>,
     show: Box<dyn Fn(&RequestContext) -> PageContent + Send + Sync>,
     watchers: watch::Sender<usize>,
+    clicks: mpsc::Sender<oneshot::Sender<()>>,
     left: Mutex<Instant>,
     task: AbortHandle,
 }
@@ -153,8 +186,16 @@ impl ViewHandle {
     pub(crate) fn of<S: Screen>(visit: RequestContext) -> Self {
         let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(ViewStatus::default()), watch::channel(0));
         let view = View { visit: visit.clone(), screen: Arc::clone(&screen), status: status.0, watchers: watchers.1 };
-        let (task, show) = (tokio::spawn(view.run()).abort_handle(), Box::new(move |at: &RequestContext| locked(&screen).show(at)));
-        Self { visit, status: status.1, show, watchers: watchers.0, left: Mutex::new(Instant::now()), task }
+        let (clicks, clicked) = mpsc::channel(1);
+        let (task, show) = (tokio::spawn(view.run(clicked)).abort_handle(), Box::new(move |at: &RequestContext| locked(&screen).show(at)));
+        Self { visit, status: status.1, show, watchers: watchers.0, clicks, left: Mutex::new(Instant::now()), task }
+    }
+
+    /// Reads the page's content, and returns when the page has it or has failed to.
+    pub(crate) async fn read_content(&self) -> Result<()> {
+        let (done, read) = oneshot::channel();
+        self.clicks.send(done).await?;
+        Ok(read.await?)
     }
 
     pub(crate) fn render(&self, at: &RequestContext) -> Markup {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::Link;
+use proofline_client::{Link, SessionName};
 use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, Verdict, command::Action};
 use proofline_verifier::LogEntry;
@@ -20,6 +20,7 @@ use crate::{
     basis::WithBasis,
     clock::now_ns,
     connection::{Connection, Listing},
+    content::{self, Content, Prompts},
     describe,
     entry::{command_of, session_of},
     json::{Proto, deref_to_message},
@@ -34,6 +35,10 @@ pub struct Approval {
     request: Proto<v1::Approval>,
     /// The call that an approval would allow.
     pub call: PendingCall,
+    /// The prompt that led to the call. Only `approval show` reads it, with the role for payloads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Content")]
+    pub prompt: Option<Content>,
     /// Whether an agent may still be waiting for the answer.
     live: bool,
 }
@@ -104,12 +109,36 @@ async fn list_page(
 impl Approval {
     fn new(request: v1::Approval) -> Result<Self> {
         let live = ApprovalState::at(&request, now_ns()) == ApprovalState::Pending;
-        Ok(Self { call: PendingCall::named(&request)?, request: Proto(request), live })
+        Ok(Self { call: PendingCall::named(&request)?, request: Proto(request), prompt: None, live })
     }
 
     /// Fetches the call's arguments, and checks them against the digest. The log records the read.
     pub async fn read_arguments(&mut self, connection: &Connection) -> Result<()> {
         self.call = PendingCall::read(&self.request, connection).await?;
+        Ok(())
+    }
+
+    /// Fetches the prompt that led to the call, if the caller's role allows it. The log records the read.
+    pub async fn read_prompt(&mut self, connection: &Connection) -> Result<()> {
+        if self.session_id.is_empty()
+            || !crate::registry::own_roles(connection).await.is_ok_and(|roles| roles.reads_payloads(&self.tenant_id))
+        {
+            return Ok(());
+        }
+        connection.catch_up().await;
+        let name = SessionName { tenant_id: self.tenant_id.clone(), session_id: self.session_id.clone() };
+        let members = match connection.with_short_timeout().client.session(&name).await {
+            Ok(session) => session.members,
+            Err(error) => {
+                connection.warn(&format!("the prompt is not shown: {error}"));
+                return Ok(());
+            }
+        };
+        let entries = members.iter().map(|member| LogEntry::parse(&member.entry)).collect::<Result<Vec<_>, _>>()?;
+        let Some(intent) = entries.iter().find(|entry| entry.index.0 == self.intent_index) else { return Ok(()) };
+        let prompts = Prompts::load(&entries, std::slice::from_ref(intent), connection).await?;
+        let prompt = Vec::from_iter(prompts.of(intent).cloned());
+        self.prompt = content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection).await?.0.pop();
         Ok(())
     }
 

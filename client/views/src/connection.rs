@@ -10,8 +10,8 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall};
-use proofline_proto::logs;
+use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall, TenantKeys};
+use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use tonic::{Response, Status};
@@ -22,6 +22,8 @@ use self::last_node::LastNodeCache;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for optional lookups.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most keys that one `CountKeys` request takes.
+const COUNT_KEYS_MAX: usize = 1_000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One ledger, as a profile describes it.
@@ -29,6 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Connection {
     pub profile: Profile,
     pub client: Client,
+    /// The keys that translate typed addresses. They include that of the imports which used this profile.
+    pub tenant_keys: TenantKeys,
     held: HeldCheckpoints,
     warned: Arc<Once>,
     policy_warned: Arc<Once>,
@@ -84,7 +88,17 @@ impl Connection {
         let client = Client::connect(&profile, retry)?.telling_slow(move |slow| warn(&slow_call_message(&slow)));
         let (client, last_node) = LastNodeCache::begin(client, &path);
         let (warned, policy_warned) = (Arc::new(Once::new()), Arc::new(Once::new()));
-        Ok(Self { profile, client, held: held_beside(&path, held), warned, policy_warned, warn, _last_node: Arc::new(last_node) })
+        let tenant_keys = TenantKeys::of_profile(&path).with_own_directory(&path.with_file_name("journals"));
+        Ok(Self {
+            profile,
+            client,
+            tenant_keys,
+            held: held_beside(&path, held),
+            warned,
+            policy_warned,
+            warn,
+            _last_node: Arc::new(last_node),
+        })
     }
 
     pub(crate) fn warn(&self, message: &str) {
@@ -156,6 +170,24 @@ impl Connection {
             }
             after = next;
         }
+    }
+
+    /// Counts the entries of each key in all logs, and separately those since a time.
+    pub(crate) async fn count_keys(&self, keys: &[v1::Key], since_unix_ns: u64) -> Result<Vec<v1::KeyCount>> {
+        let (client, mut all) = (&self.client, vec![v1::KeyCount::default(); keys.len()]);
+        for log in 0..=client.newest_log() {
+            for (keys, sums) in keys.chunks(COUNT_KEYS_MAX).zip(all.chunks_mut(COUNT_KEYS_MAX)) {
+                let call = |link: Link| {
+                    let request = v1::CountKeysRequest { keys: keys.to_vec(), since_unix_ns };
+                    async move { link.browse_api().count_keys(request).await }
+                };
+                let counts = client.of_log(log).call(call).await?.counts;
+                for (sum, count) in sums.iter_mut().zip(counts).filter(|(_, count)| count.entries > 0) {
+                    *sum = v1::KeyCount { entries: sum.entries + count.entries, recent: sum.recent + count.recent, ..count };
+                }
+            }
+        }
+        Ok(all)
     }
 
     /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch up.

@@ -7,12 +7,12 @@ mod result;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Link, TracedPage};
+use proofline_client::TracedPage;
 use proofline_proto::{
     logs,
     v1::{self, Dimension, LineageDirection},
 };
-use proofline_verifier::{Checkpoint, DEPTH_MAX, LogEntry, dimension_name};
+use proofline_verifier::{Checkpoint, DEPTH_MAX, LogEntry, describe::QuantityTally, dimension_name};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
@@ -21,11 +21,9 @@ pub use self::{
     query::{Window, WindowBound, key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
 };
-use crate::{basis::WithBasis, connection::Connection};
+use crate::{basis::WithBasis, connection::Connection, json::Decimal, names};
 
 const PAGE_ENTRIES: u32 = 500;
-/// The most keys that one `CountKeys` request takes.
-const COUNT_KEYS_MAX: usize = 1_000;
 
 /// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its checkpoint is consistent with the
 /// stored one. The log records the query and its purpose.
@@ -35,6 +33,7 @@ pub async fn trace(
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
+    let (purpose, query) = (names::query_purpose(&query, &purpose, connection)?, names::query(query, connection).await?);
     let request =
         v1::TraceLineageRequest { question: Some(query), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
     let mut pages = connection.client.trace(connection.policy()?, request).await?;
@@ -76,6 +75,10 @@ pub struct BlastRadius {
     #[serde(serialize_with = "by_dimension_name")]
     #[schemars(with = "BTreeMap<String, BTreeSet<String>>")]
     pub reached: BTreeMap<Dimension, BTreeSet<String>>,
+    /// The records that outcomes and data accesses report. Where several reporters saw a session, the one that saw most counts.
+    pub records: Decimal,
+    /// The money that outcomes report as paid, in minor units.
+    pub amount_minor: Decimal,
     pub summary: QueryResult,
 }
 
@@ -91,7 +94,9 @@ pub async fn blast_radius(
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
     let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
+    let (mut tally, mut counted) = (QuantityTally::default(), BTreeSet::new());
     let summary = trace(window.query(starts, direction, DEPTH_MAX), window.purpose.clone(), connection, |traced, _| {
+        traced.verified.found.iter().filter(|one| counted.insert(one.entry.index)).for_each(|one| tally.add(&one.entry));
         for node in &traced.verified.nodes {
             reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
         }
@@ -102,23 +107,11 @@ pub async fn blast_radius(
     })
     .await?;
     reached.retain(|_, values| !values.is_empty());
-    Ok(WithBasis { basis: summary.basis(), value: BlastRadius { reached, summary } })
+    let (records, amount_minor) = (tally.total().records.into(), tally.total().amount_minor.into());
+    Ok(WithBasis { basis: summary.basis(), value: BlastRadius { reached, records, amount_minor, summary } })
 }
 
 /// Counts the entries of each key in all logs, and separately those since a time. The log does not record this.
 pub async fn count(keys: &[v1::Key], since_unix_ns: u64, connection: &Connection) -> Result<WithBasis<Vec<v1::KeyCount>>> {
-    let (client, mut all) = (&connection.client, vec![v1::KeyCount::default(); keys.len()]);
-    for log in 0..=client.newest_log() {
-        for (keys, sums) in keys.chunks(COUNT_KEYS_MAX).zip(all.chunks_mut(COUNT_KEYS_MAX)) {
-            let call = |link: Link| {
-                let request = v1::CountKeysRequest { keys: keys.to_vec(), since_unix_ns };
-                async move { link.browse_api().count_keys(request).await }
-            };
-            let counts = client.of_log(log).call(call).await?.counts;
-            for (sum, count) in sums.iter_mut().zip(counts).filter(|(_, count)| count.entries > 0) {
-                *sum = v1::KeyCount { entries: sum.entries + count.entries, recent: sum.recent + count.recent, ..count };
-            }
-        }
-    }
-    Ok(connection.reported(all))
+    Ok(connection.reported(connection.count_keys(keys, since_unix_ns).await?))
 }

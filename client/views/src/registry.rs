@@ -44,16 +44,26 @@ pub async fn roles(connection: &Connection) -> Result<WithBasis<RoleList>> {
 pub struct ProfileRoles {
     pub tenants: BTreeSet<String>,
     pub apply_version: u32,
+    /// The tenants for which the caller is an auditor; `*` stands for all.
+    audited: BTreeSet<String>,
+}
+
+impl ProfileRoles {
+    /// Returns whether the caller may read the payloads of a tenant.
+    pub fn reads_payloads(&self, tenant: &str) -> bool {
+        self.audited.contains(tenant) || self.audited.contains("*")
+    }
 }
 
 /// Fetches the caller's roles, and expands a role for all tenants.
 pub async fn own_roles(connection: &Connection) -> Result<WithBasis<ProfileRoles>> {
     let own = connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await?;
+    let audited = own.grants.iter().filter(|it| it.role() == v1::Role::Auditor).map(|it| it.tenant_id.clone()).collect();
     let mut tenants: BTreeSet<_> = own.grants.into_iter().filter(|it| it.role() != v1::Role::Collector).map(|it| it.tenant_id).collect();
     if tenants.remove("*") {
         tenants.extend(collector::list(None, connection).await?.tenants());
     }
-    Ok(connection.reported(ProfileRoles { tenants, apply_version: own.apply_version }))
+    Ok(connection.reported(ProfileRoles { tenants, apply_version: own.apply_version, audited }))
 }
 
 /// The declared purposes of a tenant.

@@ -4,8 +4,8 @@ mod access;
 mod coverage;
 mod unexplained;
 
-use anyhow::{Context as _, Result};
-use proofline_client::{LinkName, explain};
+use anyhow::{Context as _, Result, ensure};
+use proofline_client::{ChainLink, Explanation, LinkName, explain};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{EntryIndex, LogEntry};
 use schemars::JsonSchema;
@@ -19,6 +19,7 @@ pub use self::{
 use crate::{
     basis::WithBasis,
     connection::Connection,
+    content::{self, ContentList, Prompts},
     json::Decimal,
     lineage::{self, QueryResult, Window},
 };
@@ -29,6 +30,9 @@ pub struct ActionExplanation {
     pub links: Vec<ExplanationLink>,
     /// The links that the log lacks.
     absent: Vec<&'static str>,
+    /// The prompt, the arguments and the result. Absent without the role for payloads.
+    #[serde(skip_serializing_if = "ContentList::is_empty")]
+    pub content: ContentList,
     pub summary: QueryResult,
     /// The ledger's decision on the action.
     #[serde(skip)]
@@ -54,7 +58,20 @@ pub async fn action(index: u64, window: &Window, connection: &Connection) -> Res
     let key = lineage::key(&session.tenant_id, Dimension::Session, &session.session_id);
     let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
     entries.retain(|it| it.session.is_some());
-    let chain = explain(&entries, EntryIndex(index))?;
+    let mut chain = explain(&entries, EntryIndex(index))?;
+    let linked = chain_entries(&chain, &entries);
+    let prompts = Prompts::load(&entries, &linked, connection).await?;
+    let inherited = linked.iter().find_map(|call| prompts.of(call)).filter(|prompt| entries.iter().all(|it| it.index != prompt.index));
+    if let Some(prompt) = inherited {
+        ensure!(
+            crate::entry::verified(prompt.index.0, connection).await?.entry.event == prompt.event,
+            "entry {} is not the prompt that the node listed",
+            prompt.index
+        );
+        let link = ChainLink { index: prompt.index, detail: format!("the prompt of session {}", crate::entry::session_of(prompt)) };
+        chain.links.iter_mut().filter(|(name, _)| *name == LinkName::Intent).for_each(|(_, found)| *found = Some(link.clone()));
+    }
+    let content = content::read_if_possible(&linked, &prompts, &window.purpose, connection).await?;
     let absent = chain.absent().map(|name| name.as_str()).collect();
     let links: Vec<_> = chain
         .links
@@ -66,7 +83,14 @@ pub async fn action(index: u64, window: &Window, connection: &Connection) -> Res
         .collect();
     let decided = links.iter().find(|link| link.name == LinkName::PolicyDecision).and_then(|link| link.index);
     let decision = entries.into_iter().find(|it| Some(it.index.into()) == decided).and_then(|it| it.decision);
-    Ok(WithBasis { basis: summary.basis(), value: ActionExplanation { links, absent, summary, decision } })
+    Ok(WithBasis { basis: summary.basis(), value: ActionExplanation { links, absent, content, summary, decision } })
+}
+
+/// Returns the entries of a chain's action and outcome.
+pub fn chain_entries(chain: &Explanation, entries: &[LogEntry]) -> Vec<LogEntry> {
+    let links = chain.links.iter().filter(|(name, _)| matches!(name, LinkName::Action | LinkName::Outcome));
+    let indexes: Vec<_> = links.filter_map(|(_, found)| Some(found.as_ref()?.index)).collect();
+    entries.iter().filter(|entry| indexes.contains(&entry.index)).cloned().collect()
 }
 
 /// Names a link for people. The chain's "intent" is the declared purpose, while people call the action itself an intent.

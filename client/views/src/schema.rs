@@ -97,6 +97,7 @@ documents! {
     "proofline.status/v1" => cluster::ClusterStatus,
     "proofline.successor/v1" => admin::SuccessorReport,
     "proofline.tail-files/v1" => evidence::FileExport,
+    "proofline.tenant-keys/v1" => admin::TenantKeyReport,
     "proofline.tools/v1" => registry::ToolList,
     "proofline.unasked/v1" => review::UnexplainedAccesses,
     "proofline.unresolved/v1" => action::UnresolvedIntents,

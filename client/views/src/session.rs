@@ -4,7 +4,7 @@ mod seal;
 mod search;
 mod watch;
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use anyhow::Result;
 use proofline_client::{SessionName, SessionView};
@@ -12,6 +12,7 @@ use proofline_proto::{
     logs,
     v1::{self, ContainmentAction},
 };
+use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -24,9 +25,15 @@ use crate::{
     basis::WithBasis,
     connection::Connection,
     containment::ContainmentState,
+    content::{self, ContentList, Prompts},
     entry::DecodedEntry,
     json::{Decimal, Proto, deref_to_message, nonzero},
 };
+
+/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the newest ones.
+const SESSIONS_SAMPLED: usize = 1_000;
+const NEWEST_SAMPLED: usize = 20;
+const ISSUERS_MAX: usize = 8;
 
 /// A session, and whether it is contained.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -76,6 +83,12 @@ pub struct SessionDetail {
     rejected_unknown: bool,
     /// The size of the checkpoint that the entries reflect.
     pub checkpoint_size: Decimal,
+    /// Its prompts, arguments and results. Absent without the role for payloads.
+    #[serde(skip_serializing_if = "ContentList::is_empty")]
+    pub content: ContentList,
+    /// The same entries as `entries`.
+    #[serde(skip)]
+    pub log_entries: Vec<LogEntry>,
     /// The rejections within the session's last log.
     #[serde(skip)]
     pub rejections: Rejections,
@@ -91,7 +104,7 @@ pub async fn list(
 ) -> Result<WithBasis<SessionList>> {
     let client = connection.client_for(log).await?;
     let (mut summaries, size) = match filter {
-        Some(filter) => newest(tenant, filter, limit.saturating_add(1), &client).await?,
+        Some(filter) => newest(tenant, &translate(tenant, filter.clone(), connection).await?, limit.saturating_add(1), &client).await?,
         None => client.sessions(tenant, limit.saturating_add(1)).await?,
     };
     let (is_whole, size) = (summaries.len() <= limit, nonzero(size.0));
@@ -111,12 +124,38 @@ pub async fn detail(name: &SessionName, connection: &Connection) -> Result<WithB
         watched: WatchReport::of(&summary, &members)?,
         session: Session::load(summary, connection).await?,
         entries: members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<_, _>>()?,
+        content: ContentList::default(),
+        log_entries: members.iter().map(|member| LogEntry::parse(&member.entry)).collect::<Result<_, _>>()?,
         rejected: rejected.iter().copied().map(Decimal).collect(),
         rejected_unknown: rejected_unknown || has_later_log,
         checkpoint_size: size.into(),
         rejections: Rejections { entries: rejected, is_unknown: rejected_unknown },
     };
     Ok(connection.reported_at(Some(size.0), detail))
+}
+
+impl SessionDetail {
+    /// Reads the session's content, if the caller's role allows it. The log records one access.
+    pub async fn read_content(&mut self, purpose: &str, connection: &Connection) -> Result<()> {
+        let prompts = Prompts::load(&self.log_entries, &self.log_entries, connection).await?;
+        self.content = content::read_if_possible(&self.log_entries, &prompts, purpose, connection).await?;
+        Ok(())
+    }
+}
+
+/// Returns a filter with the names as the log has them.
+pub async fn translate(tenant: &str, filter: v1::SessionFilter, connection: &Connection) -> Result<v1::SessionFilter> {
+    let names_address = filter.subjects.iter().any(|subject| proofline_client::has_address(subject));
+    let issuers = if names_address { issuers(tenant, connection).await? } else { BTreeSet::new() };
+    crate::names::session_filter(tenant, filter, &issuers, connection).await
+}
+
+/// Returns some of the issuers of a tenant's initiators.
+pub async fn issuers(tenant: &str, connection: &Connection) -> Result<BTreeSet<String>> {
+    let listed = connection.client.sessions(tenant, SESSIONS_SAMPLED).await?.0;
+    let newest = newest(tenant, &v1::SessionFilter::default(), NEWEST_SAMPLED, &connection.client).await?.0;
+    let all: BTreeSet<_> = listed.into_iter().chain(newest).filter_map(|it| Some(it.initiator?.issuer)).collect();
+    Ok(all.into_iter().take(ISSUERS_MAX).collect())
 }
 
 /// Describes the entries that a range of logs lost, as the nodes report it.

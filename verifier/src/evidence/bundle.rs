@@ -1,6 +1,7 @@
 //! The `.evidence.zip` format: the answer to a query, with everything needed to verify its signatures.
 
 mod archive;
+mod disclosed;
 mod logs;
 mod manifest;
 mod members;
@@ -19,6 +20,7 @@ use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 
 pub(crate) use archive::ArchiveError;
+pub(crate) use disclosed::{DisclosedPayloads, Disclosure};
 use logs::BundleLog;
 pub use manifest::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember};
 use members::{BundleMembers, MemberError};

@@ -8,6 +8,7 @@ use proofline_proto::v1::{Dimension, Verdict};
 use super::text::{count, safe, short};
 use super::timeline::{DisplayOptions, Initiator, TimelineRow};
 use crate::completeness::{LineageQuery, dimension_name};
+use crate::describe::QuantityTally;
 use crate::evidence::facts::{LOST, NO_COVERAGE, STRETCH};
 use crate::report::{Completeness, Report};
 use crate::rfc3339::{day_in_words, time_of_day};
@@ -22,6 +23,7 @@ const NAME_CHARACTERS: usize = 60;
 /// Summary data accumulated from the entries of a file.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
+    pub(super) quantities: QuantityTally,
     events: u64,
     denied: u64,
     waiting: u64,
@@ -129,6 +131,8 @@ impl Summary {
         let mut sentences = Vec::new();
         if self.events > 0 {
             sentences.push(format!("{}{}.", self.who(options), self.when()));
+            let quantities = self.quantities.total().phrases();
+            sentences.extend((!quantities.is_empty()).then(|| format!("The events report <strong>{}</strong>.", quantities.join(" and "))));
             sentences.push(self.verdicts());
             sentences.push(self.contained());
         } else {

@@ -23,6 +23,11 @@ pub(super) fn short(text: &str, characters: usize) -> String {
     markup(&terminal::escape(&shown)) + "\u{2026}"
 }
 
+/// Escapes text for a `pre` element. Line breaks and backslashes stay as they are.
+pub(super) fn block(text: &str) -> String {
+    markup(&terminal::escape_json(&text.replace('\t', "    ")))
+}
+
 fn markup(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut safe, character| {
         match character {

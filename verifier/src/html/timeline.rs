@@ -5,9 +5,11 @@ use std::cmp::Reverse;
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
 
+use super::content::ContentRef;
 use super::text::{safe, short};
 use crate::describe;
 use crate::entry::LogEntry;
+use crate::evidence::DisclosedPayloads;
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
 const DAY_NS: u64 = 86_400_000_000_000;
@@ -38,6 +40,9 @@ pub(super) struct TimelineRow {
     pub(super) is_event: bool,
     pub(super) is_containment: bool,
     vantage: &'static str,
+    records: u64,
+    /// That of each report of the call.
+    content: Vec<ContentRef>,
 }
 
 /// Optional details to show in all rows of a section.
@@ -84,6 +89,8 @@ impl TimelineRow {
             is_event: event.is_some(),
             is_containment: matches!(entry.body, Body::Containment(_)),
             vantage: event.map_or("", |it| describe::vantage(it.vantage())),
+            records: event.and_then(|it| it.body.as_ref()).map_or(0, |body| describe::Quantities::of(body).records),
+            content: Vec::from_iter(ContentRef::of(entry)),
         }
     }
 
@@ -91,6 +98,7 @@ impl TimelineRow {
     pub(super) fn add_duplicate(&mut self, by: &Self) {
         let verdict = if by.verdict == self.verdict { String::new() } else { format!(", {}", verdict(by.verdict)) };
         self.action += &format!("; also reported by {} (entry {}{verdict})", by.vantage, by.index);
+        self.content.extend(by.content.iter().cloned());
     }
 
     /// Returns whether two rows have the same actor, action, verdict and findings.
@@ -132,11 +140,16 @@ impl TimelineRow {
         } else {
             day_and_time(self.committed_unix_ns)
         };
+        let records = match self.records {
+            0 => String::new(),
+            1 => " (1 record)".to_owned(),
+            many => format!(" ({} records)", describe::grouped(many)),
+        };
         format!(
             "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td class=\"t\">{committed}</td><td>{}</td><td class=\"t\">{}</td><td class=\"t\">{}</td></tr>",
             self.index,
             self.happened_unix_ns.map(time_of_day).unwrap_or_default(),
-            safe(&self.action),
+            safe(&self.action) + &records,
             self.verdict_html(),
             self.most_severe_finding()
         )
@@ -154,7 +167,7 @@ impl TimelineRow {
 }
 
 /// Renders the timeline; `further` is the number of omitted entries.
-pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptions) -> String {
+pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptions, payloads: Option<&DisclosedPayloads<'_>>) -> String {
     let mut body = String::new();
     let mut group = String::new();
     for row in rows {
@@ -164,6 +177,10 @@ pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptio
             group = own;
         }
         body += &row.html();
+        if let Some(payloads) = payloads {
+            let stored = row.content.iter().find(|it| row.content.len() > 1 && it.is_in(payloads));
+            body.extend(stored.or(row.content.first()).map(|it| it.html(payloads)));
+        }
     }
     let more = match further {
         0 => String::new(),

@@ -7,6 +7,7 @@ pub(super) mod join;
 pub(super) mod keys;
 pub(super) mod operator;
 pub(super) mod role;
+mod tenant_keys;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -45,7 +46,7 @@ pub(super) async fn run(command: AccessCommand, connect: impl Fn() -> Result<Con
         AccessCommand::Role(it) => role::run(it, &connect()?).await,
         AccessCommand::Operator(it) => operator::run(it, &connect()?).await,
         AccessCommand::Collector(it) => collector::run(it, &connect()?).await,
-        AccessCommand::Keys(it) => keys::run(it),
+        AccessCommand::Keys(it) => keys::run(it, connect),
         AccessCommand::CommandFile(it) => command_file::run(it, connect).await,
     }
 }

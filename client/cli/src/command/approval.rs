@@ -8,16 +8,17 @@ use proofline_proto::{
     clock,
     v1::{self, command::Action},
 };
+use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection, Listing,
     approval::{Approval, ApprovalState, StaleReason},
     describe,
 };
 
-use super::signing::submit;
+use super::signing::{signer_ids, submit};
 use crate::{
     arguments::SigningArguments,
-    output::{CommandOutput, facts, table},
+    output::{CommandOutput, Length, content_block, facts, table, text_block},
 };
 
 /// Limit of calls per list whose arguments are read: each read adds a log entry.
@@ -150,8 +151,22 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
     let request = views::approval::find(intent, tenant, Listing::All, connection).await?.value;
     let mut request = request.with_context(|| format!("entry {intent} of tenant {tenant} never needed an approval"))?;
     request.read_arguments(connection).await?;
+    request.read_prompt(connection).await?;
     let names = ["intent", "asked", "session", "agent", "for", "rules", "state", "call"];
-    Ok(CommandOutput::new(facts(Vec::from_iter(names.into_iter().zip(row(&request, request.call.to_string())))), request))
+    let text = facts(Vec::from_iter(names.into_iter().zip(row(&request, call_line(&request))))) + &details(&request);
+    Ok(CommandOutput::new(text, request))
+}
+
+/// A command line is left to [`details`], which shows it as it was typed.
+fn call_line(request: &Approval) -> String {
+    if request.call.shown.as_ref().is_some_and(|it| it.is_command) { request.call.tool.clone() } else { request.call.to_string() }
+}
+
+/// Formats the command line, the prompt, and last of all a warning if the arguments are incomplete.
+fn details(request: &Approval) -> String {
+    let command = request.call.shown.iter().filter(|it| it.is_command).map(|it| text_block("command", it, Length::Whole));
+    let prompt = request.prompt.iter().map(|it| content_block(it, Length::Excerpt));
+    command.chain(prompt).chain(request.call.warning().map(|warning| format!("INCOMPLETE: {warning}\n"))).collect()
 }
 
 fn row(request: &Approval, call: String) -> [String; 8] {
@@ -173,8 +188,12 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
         request.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
     // Show the call before signing, so that the approver knows what they approve.
     request.read_arguments(connection).await?;
-    let call = &request.call;
-    anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);
+    request.read_prompt(connection).await?;
+    let effect = if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" };
+    anstream::eprint!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
+    if verdict == v1::Verdict::Allow {
+        views::names::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
+    }
     let expires = clock::unix_ns_after(Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),

@@ -5,9 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
+use proofline_client::TenantKeys;
 use proofline_console::{CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations, SignerKey};
 use proofline_proto::v1;
 use proofline_verifier::Integrity;
@@ -24,7 +25,6 @@ use crate::{
     arguments::{SignerFile, signer},
     exit::{self, Exit},
     identity::{self, ProfileIdentity},
-    otlp::content::known_pseudonyms,
     output::CommandOutput,
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct ConsoleArguments {
     /// Operator and key file [default: the profile's]
     #[arg(long, value_name = "OPERATOR=KEYFILE", value_parser = signer)]
     signer: Option<SignerFile>,
-    /// Key of an import's pseudonyms, to find people by their own ids; repeatable [default: journals/pseudonym.key beside the profile]
+    /// A further pseudonym key, besides the tenant's and journals/pseudonym.key beside the profile; repeatable
     #[arg(long, value_name = "FILE")]
     pseudonym_key: Vec<PathBuf>,
     /// Port, or 0 for any. The links in outlet messages lead to the default
@@ -70,22 +70,15 @@ pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> R
     Ok(CommandOutput::printed())
 }
 
-fn options(arguments: ConsoleArguments, connection: Connection) -> Result<ConsoleOptions> {
+fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<ConsoleOptions> {
     let given = arguments.signer.map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
     let own = ProfileIdentity::of(&connection.profile.path)?.operator.map(|own| SignerKey { operator_id: own.id, file: own.key });
-    let mut pseudonyms = Vec::from_iter(known_pseudonyms(&connection.beside_profile("journals/pseudonym.key"))?);
     for file in &arguments.pseudonym_key {
-        pseudonyms.push(known_pseudonyms(file)?.with_context(|| format!("{} does not exist", file.display()))?);
+        ensure!(!TenantKeys::read_file(file)?.is_empty(), "{} does not exist", file.display());
+        connection.tenant_keys = connection.tenant_keys.with_older_file(file);
     }
     let operations = Box::new(CommandOperations(connection.clone()));
-    Ok(ConsoleOptions {
-        connection,
-        tenant: arguments.tenant,
-        signer: given.or(own),
-        pseudonyms,
-        default_profile: identity::profile(),
-        operations,
-    })
+    Ok(ConsoleOptions { connection, tenant: arguments.tenant, signer: given.or(own), default_profile: identity::profile(), operations })
 }
 
 struct CommandOperations(Connection);

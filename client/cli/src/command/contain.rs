@@ -18,7 +18,7 @@ use proofline_views::{
 };
 use tonic::Code;
 
-use super::signing::sign_and_submit;
+use super::signing::{cover_older_spellings, sign_and_submit};
 use crate::{
     arguments::{OutputFormat, SigningArguments},
     exit::Exit,
@@ -172,7 +172,11 @@ impl StopCommand {
 }
 
 async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
-    let (contain, signing) = command.into_parts();
+    let (mut contain, signing) = command.into_parts();
+    if let Some(typed) = contain.target.take() {
+        let action = |target| Action::Contain(v1::Contain { target: Some(target), ..contain.clone() });
+        contain.target = Some(cover_older_spellings(&typed, action, &signing, connection).await?);
+    }
     let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
     let answer = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection).await {
         // Apply version 1 always contains a session with its identities.

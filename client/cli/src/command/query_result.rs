@@ -1,6 +1,6 @@
 //! The text and the exit code of a verified query result.
 
-use proofline_verifier::{AnswerExtent, AnswerSummary, dimension_name};
+use proofline_verifier::{AnswerExtent, AnswerSummary, describe::grouped, dimension_name};
 use proofline_views::{
     describe::entries_in_words,
     lineage::{BlastRadius, Completeness, QueryResult},
@@ -35,7 +35,10 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
         let more = if values.len() > named.len() { format!(", and {} more", values.len() - named.len()) } else { String::new() };
         [dimension_name(*dimension).to_owned(), values.len().to_string(), format!("{}{more}", named.join(", "))]
     });
-    format!("{}\n{}", table(["KIND", "DISTINCT", "WHICH"], rows), summary(&radius.summary))
+    let quantities = [("records", radius.records), ("minor units paid", radius.amount_minor)];
+    let quantities = Vec::from_iter(quantities.into_iter().filter(|(_, count)| count.0 > 0).map(|(name, count)| (name, grouped(count.0))));
+    let gap = if quantities.is_empty() { "" } else { "\n" };
+    format!("{}{gap}{}\n{}", facts(quantities), table(["KIND", "DISTINCT", "WHICH"], rows), summary(&radius.summary))
 }
 
 /// A result that is not proven complete is undecided.

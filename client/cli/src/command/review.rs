@@ -13,6 +13,7 @@ use proofline_verifier::{escape, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Connection, Decimal, Document,
     clock::SECOND_NS,
+    content::Content,
     lineage::{QueryResult, Window, WindowBound},
     review::{AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport, INTENT_WINDOW_S, link_label},
 };
@@ -20,7 +21,7 @@ use proofline_views::{
 use super::{findings::FindingCounts, query_result};
 use crate::{
     arguments::WindowArguments,
-    output::{CommandOutput, not_proven, table},
+    output::{CommandOutput, Length, content_block, not_proven, table},
 };
 
 #[derive(Debug, Subcommand)]
@@ -112,6 +113,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             Ok(output(action(&explanation, connection).await, explanation.summary.clone(), &[], explanation))
         }
         ReviewCommand::Authority { session, tenant, window } => {
+            let session = views::names::session(&tenant, &session, connection).await?.session_id;
             let report = views::review::authority(&session, &tenant, &window.into(), connection).await?.value;
             Ok(output(authority(&report), report.summary.clone(), &[], report))
         }
@@ -154,7 +156,9 @@ async fn action(explanation: &ActionExplanation, connection: &Connection) -> Str
     });
     let mut findings = FindingCounts::default();
     explanation.decision.iter().for_each(|decision| findings.add(&decision.findings));
-    table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await
+    let block = |it: &Content| format!("\nentry {}\n{}", it.index, content_block(it, Length::Whole));
+    let content: String = explanation.content.0.iter().map(block).collect();
+    table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await + &content
 }
 
 fn authority(report: &AuthorityReport) -> String {

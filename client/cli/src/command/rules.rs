@@ -153,13 +153,25 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
     let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
-    let answer = CommandOutput::new(text, RuleCheck::valid(&set));
+    let answer = CommandOutput::new(text + &address_warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
         return Ok(answer.with_error(anyhow::anyhow!(
             "the set denies every event, even the most harmless one. If that is intended, give --denies-everything"
         )));
     }
     Ok(answer)
+}
+
+fn address_warnings(set: &RuleSet) -> String {
+    let warning = |found: &views::report::rules::AddressInRules| {
+        format!(
+            "warning: line {} has the e-mail address {}. Events have a pseudonym in its place, so a comparison never matches, and activating \
+             the rules puts the address into the log. Use the result of `proofline access keys tenant --pseudonym-of ADDRESS`\n",
+            found.line,
+            escape(&found.address)
+        )
+    };
+    views::report::rules::AddressInRules::find(set.text()).iter().map(warning).collect()
 }
 
 fn row(rule: &RuleSummary) -> [String; 5] {
@@ -172,6 +184,7 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
     if set.denies_everything() && !arguments.denies_everything {
         bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
     }
+    anstream::eprint!("{}", address_warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {

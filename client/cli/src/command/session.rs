@@ -10,7 +10,7 @@ use proofline_proto::{
     logs,
     v1::{self, command::Action},
 };
-use proofline_verifier::{TreeSize, escape};
+use proofline_verifier::{TreeSize, describe::QuantityTally, escape};
 use proofline_views::{
     self as views, Connection, Decimal,
     describe::{self, entries_in_words},
@@ -20,7 +20,7 @@ use proofline_views::{
 use super::{findings::FindingCounts, signing::submit, suggestion};
 use crate::{
     arguments::SigningArguments,
-    output::{CommandOutput, EntryRow, entry_table, facts, line_width, lines},
+    output::{CommandOutput, EntryRow, entry_table, facts, line_width, lines, transcript},
 };
 
 const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
@@ -46,9 +46,18 @@ pub(crate) enum SessionCommand {
         #[command(flatten)]
         selection: filter::SessionFilterArguments,
     },
-    /// Show every entry of a session
+    /// Show every entry of a session, and for auditors its prompts, commands and results
     #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
-    Show(SessionSelector),
+    Show {
+        #[command(flatten)]
+        session: SessionSelector,
+        /// Do not read prompts, arguments and results, so that the log records no access
+        #[arg(long)]
+        no_content: bool,
+        /// Purpose of reading the content: recorded in the log with your identity
+        #[arg(long, value_name = "TEXT", default_value = "", conflicts_with = "no_content")]
+        purpose: String,
+    },
     /// Seal a session: the ledger rejects its later events, and its evidence is complete
     #[command(after_help = "Example:\n  proofline session seal run-42 --tenant acme --reason closed --signer rita=rita.key.pem")]
     Seal {
@@ -76,9 +85,9 @@ pub(crate) struct SessionSelector {
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         SessionCommand::List { tenant, limit, log, selection } => list(&tenant, selection.filter().as_ref(), log, limit, connection).await,
-        SessionCommand::Show(it) => show(it, connection).await,
+        SessionCommand::Show { session, no_content, purpose } => show(session, (!no_content).then_some(&purpose), connection).await,
         SessionCommand::Seal { session, reason, signing } => {
-            let name = SessionName { tenant_id: session.tenant, session_id: session.session };
+            let name = views::names::session(&session.tenant, &session.session, connection).await?;
             if signing.sign_to.is_none()
                 && let Some(doubt) = seal_warning(&name, &connection.with_short_timeout()).await
             {
@@ -126,9 +135,13 @@ fn row(session: &Session) -> [String; 8] {
     ]
 }
 
-async fn show(selector: SessionSelector, connection: &Connection) -> Result<CommandOutput> {
-    let name = SessionName { tenant_id: selector.tenant, session_id: selector.session };
-    let detail = suggestion::with_suggestion(views::session::detail(&name, connection).await, &name, connection).await?.value;
+/// Reads the content if there is a purpose for it, which may be empty.
+async fn show(selector: SessionSelector, purpose: Option<&str>, connection: &Connection) -> Result<CommandOutput> {
+    let name = views::names::session(&selector.tenant, &selector.session, connection).await?;
+    let mut detail = suggestion::with_suggestion(views::session::detail(&name, connection).await, &name, connection).await?.value;
+    if let Some(purpose) = purpose {
+        detail.read_content(purpose, connection).await?;
+    }
     let session = &detail.session;
     views::session::losses(session.open_during(), connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
     let mut rows = vec![
@@ -141,12 +154,16 @@ async fn show(selector: SessionSelector, connection: &Connection) -> Result<Comm
         ("state", session.state_label()),
         ("as of", as_of(TreeSize(detail.checkpoint_size.0), connection)),
     ];
+    let mut tally = QuantityTally::default();
+    detail.log_entries.iter().for_each(|entry| tally.add(entry));
+    rows.extend(Some(tally.total().phrases()).filter(|it| !it.is_empty()).map(|phrases| ("reported", phrases.join(", "))));
     rows.extend(session.sealed.then(|| ("rejected since", detail.rejections.to_string())));
     rows.extend(watch_rows(&detail.watched));
     let mut findings = FindingCounts::default();
     detail.entries.iter().for_each(|entry| findings.add(entry.findings()));
     let entries = entry_table(detail.entries.iter().map(EntryRow::from).collect(), line_width());
-    Ok(CommandOutput::new(format!("{}\n{entries}{}", facts(rows), findings.in_words(connection).await), detail))
+    let transcript = transcript(&detail.log_entries, &detail.content);
+    Ok(CommandOutput::new(format!("{}\n{entries}{}{transcript}", facts(rows), findings.in_words(connection).await), detail))
 }
 
 fn watch_rows(report: &WatchReport) -> impl Iterator<Item = (&'static str, String)> {

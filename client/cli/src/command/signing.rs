@@ -18,6 +18,7 @@ use proofline_views::{
     Connection,
     command_file::{COMMAND_LIFETIME, CommandFile},
     describe::cosigners,
+    names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
 };
 use prost::Message as _;
@@ -84,6 +85,7 @@ pub(crate) async fn submit(action: Action, signing: &SigningArguments, connectio
 /// Signs an action with every signer, and submits it or writes it to a file.
 pub(super) async fn sign_and_submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<Submission> {
     let signatories = signatories(&signing.signers, connection)?;
+    let action = names::private_action(action, connection).await?;
     if signing.sign_to.is_some() {
         // Signing also works offline, for the newest log that the profile knows.
         drop(connection.with_short_timeout().client.learn_logs().await);
@@ -97,6 +99,34 @@ pub(super) async fn sign_and_submit(action: Action, signing: &SigningArguments, 
             return answer;
         }
     }
+}
+
+/// Returns the target as new events name it. If older entries spell it differently, this first submits `action` for each such spelling.
+pub(super) async fn cover_older_spellings(
+    typed: &v1::Target,
+    action: impl Fn(v1::Target) -> Action,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<v1::Target> {
+    let mut targets = names::targets(typed, connection).await?.into_iter();
+    let current = targets.next().unwrap_or_else(|| typed.clone());
+    for older in targets {
+        let id = escape(&older.id);
+        if signing.sign_to.is_some() {
+            anstream::eprintln!(
+                "warning: older entries spell it {id}, which a command file cannot cover too: repeat this without --sign-to"
+            );
+        } else {
+            anstream::eprint!("as {id}, in older entries: {}", sign_and_submit(action(older), signing, connection).await?.text);
+        }
+    }
+    Ok(current)
+}
+
+/// Returns the ids of the signers without opening their keys.
+pub(super) fn signer_ids(given: &[SignerFile], connection: &Connection) -> Result<Vec<String>> {
+    let own = if given.is_empty() { ProfileIdentity::of(&connection.profile.path)?.operator } else { None };
+    Ok(given.iter().map(|it| it.operator_id.clone()).chain(own.map(|it| it.id)).collect())
 }
 
 /// Like `submit`, for a command that is meant for one log and must not be signed again for its successor.

@@ -1,7 +1,4 @@
-//! Data outside the log: content under salted digests, and the pseudonym key.
-//!
-//! Everything here can be erased without touching a proof: remove a session's file, and its digests can no longer be
-//! opened; remove the pseudonyms' key, and no subject leads back to a user.
+//! Content that an import keeps outside the log, under salted digests. Removing a session's file erases it without touching a proof.
 
 use std::{
     collections::BTreeSet,
@@ -11,8 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_client::Content;
 use proofline_proto::v1;
-use proofline_traces::{EventContent, Pseudonyms};
 use serde_json::json;
 use thiserror::Error;
 
@@ -26,47 +23,6 @@ const OWNER_ONLY_DIRECTORY: u32 = 0o700;
 pub(crate) enum ContentError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
-    #[error("{0} is not a key of pseudonyms: expected 64 hex digits")]
-    Key(PathBuf),
-    #[error("the system has no random numbers: {0}")]
-    NoRandomness(getrandom::Error),
-}
-
-/// Reads the key of the pseudonyms, or makes one.
-pub(crate) fn pseudonyms(path: &Path) -> Result<Pseudonyms, ContentError> {
-    match known_pseudonyms(path)? {
-        Some(known) => Ok(known),
-        None => new_pseudonyms(path),
-    }
-}
-
-/// Reads the key of the pseudonyms, if there is one.
-pub(crate) fn known_pseudonyms(path: &Path) -> Result<Option<Pseudonyms>, ContentError> {
-    match fs::read_to_string(path) {
-        Ok(text) => {
-            let key = hex::decode(text.trim()).ok().and_then(|bytes| bytes.try_into().ok());
-            key.map(|key| Some(Pseudonyms::Keyed(Box::new(key)))).ok_or_else(|| ContentError::Key(path.to_owned()))
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(ContentError::File { path: path.to_owned(), source }),
-    }
-}
-
-fn new_pseudonyms(path: &Path) -> Result<Pseudonyms, ContentError> {
-    let key = random()?;
-    let write = || {
-        make_directory(path.parent().unwrap_or(Path::new(".")))?;
-        let mut file = File::options().write(true).create_new(true).mode(OWNER_ONLY_FILE).open(path)?;
-        writeln!(file, "{}", hex::encode(key))?;
-        file.sync_all()
-    };
-    write().map_err(|source| ContentError::File { path: path.to_owned(), source })?;
-    Ok(Pseudonyms::Keyed(Box::new(key)))
-}
-
-/// Makes pseudonyms under a throwaway key.
-pub(crate) fn ephemeral_pseudonyms() -> Result<Pseudonyms, ContentError> {
-    Ok(Pseudonyms::Keyed(Box::new(random()?)))
 }
 
 /// A directory of content: one file for each session, a line for each commitment.
@@ -83,27 +39,18 @@ impl PayloadStore {
         Ok(Self { directory: directory.to_owned(), unsynced: BTreeSet::new() })
     }
 
-    /// Keeps the content of an event with fresh salts, and puts their digests into the event.
-    pub(crate) fn commit(&mut self, event: &mut v1::Event, content: &[EventContent]) -> Result<(), ContentError> {
+    /// Keeps the content that an event commits to.
+    pub(crate) fn keep(&mut self, event: &v1::Event, content: &[Content]) -> Result<(), ContentError> {
         let session = event.session.as_ref().map_or("", |session| session.session_id.as_str());
         let path = self.directory.join(format!("{}.jsonl", file_name(session)));
         let mut lines = String::new();
         for part in content {
-            let salt = random()?;
-            let digest = blake3::keyed_hash(&salt, part.text.as_bytes());
             let line = json!({
-                "schema": KEPT_SCHEMA, "session_id": session, "event_id": hex::encode(&event.event_id), "name": part.name,
-                "digest": digest.to_hex().as_str(), "salt": hex::encode(salt), "content": part.text,
+                "schema": KEPT_SCHEMA, "session_id": session, "event_id": hex::encode(&event.event_id), "name": part.commitment().name,
+                "digest": hex::encode(&part.commitment().digest), "salt": hex::encode(part.salt()),
+                "content": String::from_utf8_lossy(part.bytes()),
             });
             lines.push_str(&format!("{line}\n"));
-            event.payloads.push(v1::Commitment {
-                name: part.name.to_owned(),
-                algorithm: v1::CommitmentAlgorithm::Blake3Keyed.into(),
-                digest: digest.as_bytes().to_vec(),
-                size_bytes: part.text.len() as u64,
-                media_type: media_type(&part.text).to_owned(),
-                ..Default::default()
-            });
         }
         append(&path, &lines).map_err(|source| ContentError::File { path: path.clone(), source })?;
         self.unsynced.insert(path);
@@ -126,14 +73,4 @@ fn append(path: &Path, lines: &str) -> io::Result<()> {
 
 fn make_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY_DIRECTORY).create(path)
-}
-
-fn media_type(text: &str) -> &'static str {
-    if matches!(text.trim_start().as_bytes().first(), Some(b'{' | b'[')) { "application/json" } else { "text/plain" }
-}
-
-fn random() -> Result<[u8; 32], ContentError> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(ContentError::NoRandomness)?;
-    Ok(bytes)
 }

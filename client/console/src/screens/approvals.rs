@@ -13,6 +13,7 @@ use proofline_views::{
 };
 
 use crate::{
+    content::{self, ContentRequest, ContentState},
     context::RequestContext,
     html::{self, Tone, badge, note, panel, table, text, time},
     layout::PageContent,
@@ -65,6 +66,7 @@ pub(super) struct ApprovalsScreen {
     words: RuleDescriptions,
     containment: Loadable<ContainmentIndex>,
     lineage: LineageTrace,
+    content: ContentState,
 }
 
 impl Screen for ApprovalsScreen {
@@ -97,6 +99,14 @@ impl Screen for ApprovalsScreen {
         follow(view, |it| &mut it.pending, entries).await
     }
 
+    fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
+        Some(ContentRequest { session: self.lineage.entries.values().cloned().collect(), wanted: self.with_content().cloned().collect() })
+    }
+
+    fn set_content(&mut self, content: ContentState) {
+        self.content = content;
+    }
+
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(request) = &self.chosen else {
             let body = self.pending.panel("Pending approvals", |it| list(at, it));
@@ -125,13 +135,35 @@ impl Screen for ApprovalsScreen {
 }
 
 impl ApprovalsScreen {
+    /// Returns the entries of the call, and of the actions that the page lists.
+    fn with_content(&self) -> impl Iterator<Item = &LogEntry> {
+        let call = self.chosen.as_ref().and_then(|request| self.lineage.entries.get(&request.intent_index));
+        self.lineage.actions().rev().take(EARLIER_SHOWN).map(|action| action.value.entry).chain(call)
+    }
+
+    fn prompt(&self, at: &RequestContext, intent_index: u64) -> Markup {
+        let prompt = self.content.of(intent_index).map(|call| self.content.of(call.prompt_index?.0));
+        html! {
+            (self.content.button(at, "Show prompt and earlier commands", self.with_content()))
+            @match prompt { Some(Some(it)) => (content::whole(at, it)), Some(None) => (html::empty("No prompt is recorded for this call.")), None => {} }
+        }
+    }
+
     fn call(&self, at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
         let intent = request.intent.clone().unwrap_or_default();
         html! {
             dl {
                 dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
-                dt { "Arguments" }
-                dd { @if let CallArguments::Verified(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
+                @match (&call.arguments, &call.shown) {
+                    (CallArguments::Verified(_), Some(shown)) if shown.is_command => {
+                        dt { "Command" } dd { (content::caveats(shown)) (content::preformatted(&shown.text)) }
+                        @if let Some(json) = &shown.other_arguments { dt { "Other arguments" } dd { pre { (escape_json(&laid_out(json))) } } }
+                    }
+                    (CallArguments::Verified(exact), shown) => {
+                        dt { "Arguments" } dd { @if let Some(shown) = shown { (content::caveats(shown)) } pre { (escape_json(&laid_out(exact))) } }
+                    }
+                    (CallArguments::Unavailable(_), _) => { dt { "Arguments" } dd { (badge(Tone::Bad, "not shown")) } }
+                }
                 @for resource in &intent.resources {
                     dt { "Resource" }
                     dd { (at.name(Dimension::Resource, &resource.uri)) @if resource.classification != 0 { " (" (html::words(resource.classification())) ")" } }
@@ -148,6 +180,7 @@ impl ApprovalsScreen {
                     @if request.intent.is_some() { div.muted { "You sign this digest. The console recomputed it from the call." } }
                 }
             }
+            (self.prompt(at, request.intent_index))
             details {
                 summary { "All fields" }
                 pre { (escape_json(&format!("{:#}", proofline_forms::to_json("ActionIntent", &intent).unwrap_or_default()))) }
@@ -157,7 +190,7 @@ impl ApprovalsScreen {
 
     fn session(&self, at: &RequestContext, id: &str) -> Markup {
         let actions = || self.lineage.actions().rev();
-        let rows = html! { @for action in actions().take(EARLIER_SHOWN) { (self.lineage.row(at, &action, false)) } };
+        let rows = html! { @for action in actions().take(EARLIER_SHOWN) { (self.lineage.row(at, &action, false)) (self.content.row(at, [action.entry.index.0])) } };
         let known = html! {
             (self.containment.state(at, &at.target(TargetKind::Session, id), &self.lineage, Tone::Plain))
             (self.lineage.problems())
@@ -184,6 +217,7 @@ fn form(at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Mark
                 label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
             }
         }
+        @if let Some(warning) = call.warning() { (note(Tone::Bad, html! { strong { "Incomplete. " (html::sentence(&warning)) } })) }
         @if let CallArguments::Unavailable(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
     };
     sign::form(at, Some(&action), extra, "Sign decision")

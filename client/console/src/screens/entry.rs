@@ -3,16 +3,17 @@
 use anyhow::{Context as _, Result};
 use maud::{Markup, html};
 use proofline_client::{ProvenEntry, explain};
-use proofline_verifier::{EntryIndex, LogHash, TreeHash as _, escape_json};
+use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, escape_json};
 use proofline_views::{
     self as views, WithBasis,
     describe::{cosigners, entries_in_words},
     entry::{DecodedEntry, happened, session_of},
-    review::link_label,
+    review::{chain_entries, link_label},
     rules::RuleDescriptions,
 };
 
 use crate::{
+    content::{self, ContentRequest, ContentState},
     context::RequestContext,
     export,
     html::{self, Tone, badge, panel, table, text, text_or, time},
@@ -31,6 +32,9 @@ pub(super) struct EntryScreen {
     is_action: bool,
     chain: Option<proofline_client::Explanation>,
     lineage: LineageTrace,
+    /// The entries of the chain, or else the entry alone.
+    with_content: Vec<LogEntry>,
+    content: ContentState,
 }
 
 impl Screen for EntryScreen {
@@ -44,14 +48,26 @@ impl Screen for EntryScreen {
         flatten("", &json, &mut fields);
         let is_action = explain(std::slice::from_ref(&proven.entry), EntryIndex(index)).is_ok();
         let session = proven.entry.session.clone().filter(|it| is_action && it.tenant_id == view.tenant);
-        view.update(|it| *it = Self { proven: Some(proven), fields, words, is_action: session.is_some(), ..Self::default() });
+        let with_content = vec![proven.entry.clone()];
+        view.update(|it| *it = Self { proven: Some(proven), with_content, fields, words, is_action: session.is_some(), ..Self::default() });
         let Some(session) = session else { return Ok(()) };
         view.trace(|it| &mut it.lineage, &QueryParams::of("session", &session.session_id).and("direction", "none").and("depth", 0)).await?;
         view.update(|it| {
             let own: Vec<_> = it.lineage.entries.values().filter(|entry| session_of(entry) == session.session_id).cloned().collect();
             it.chain = explain(&own, EntryIndex(index)).ok();
+            if let Some(chain) = &it.chain {
+                it.with_content = chain_entries(chain, &own);
+            }
         });
         Ok(())
+    }
+
+    fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
+        Some(ContentRequest { session: self.lineage.entries.values().cloned().collect(), wanted: self.with_content.clone() })
+    }
+
+    fn set_content(&mut self, content: ContentState) {
+        self.content = content;
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
@@ -62,6 +78,9 @@ impl Screen for EntryScreen {
         let entry = &proven.entry;
         let basis = html::basis(&proven.basis);
         let other = entry.event.as_ref().map(|it| &it.tenant_id).filter(|it| **it != at.tenant);
+        let label = if self.is_action { "Show prompt, arguments and result" } else { "Show content" };
+        let content =
+            html! { (self.content.button(at, label, &self.with_content)) @for it in self.content.all() { (content::whole(at, it)) } };
         let body = html! {
             p.lead { (html::what(entry)) " at " (time(happened(entry))) " " (at.verdict(entry)) }
             @for it in entry.decision.iter().flat_map(|it| &it.findings) {
@@ -76,6 +95,7 @@ impl Screen for EntryScreen {
                 }
             }
             @if self.is_action { (panel("From prompt to outcome", self.lineage.basis(), self.links(at))) }
+            @if !content.0.is_empty() { (panel("Content", html! {}, content)) }
             div.columns {
                 (panel("Fields", basis.clone(), html! { dl.exact { @for (name, value) in &self.fields { dt { (name) } dd { (text(value)) } } } }))
                 (panel("Proof", basis, proof(proven)))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
+use proofline_client::{Redactor, Spellings};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::dimension_name;
 use proofline_views::{self as views, Listing, WithBasis};
@@ -29,25 +30,17 @@ const KINDS: [Dimension; 9] = [
     Dimension::Credential,
     Dimension::Rule,
 ];
-/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the newest ones.
-const SESSIONS_SAMPLED: usize = 1_000;
-const NEWEST_SAMPLED: usize = 20;
-const ISSUERS_MAX: usize = 8;
 
-/// Returns the issuers and subjects under which a person may appear: as typed, and as the pseudonym of each known import.
+/// Returns the issuers and subjects under which a person may appear: as typed, and as a pseudonym under each known key.
 pub(super) async fn principals(at: &RequestContext, typed: &str) -> Result<BTreeSet<(String, String)>> {
-    let client = &at.connection().client;
-    let (listed, newest) = (
-        client.sessions(&at.tenant, SESSIONS_SAMPLED).await?,
-        views::session::newest(&at.tenant, &Default::default(), NEWEST_SAMPLED, client).await?,
-    );
-    let issuers: BTreeSet<_> = listed.0.into_iter().chain(newest.0).filter_map(|it| Some(it.initiator?.issuer)).collect();
-    let named = issuers.iter().take(ISSUERS_MAX).map(|issuer| (issuer.as_str(), typed)).chain([("", typed)]);
+    let (issuers, keys) =
+        (views::session::issuers(&at.tenant, at.connection()).await?, at.connection().tenant_keys.pseudonym_keys(&at.tenant)?);
+    let named = issuers.iter().map(|issuer| (issuer.as_str(), typed)).chain([("", typed)]);
     let with_issuer = typed.split_once(' ').filter(|(issuer, _)| issuer.contains(':') || issuers.contains(*issuer));
     let mut found = BTreeSet::new();
     for (issuer, id) in named.chain(with_issuer) {
-        let subjects = at.console.pseudonyms.iter().map(|key| key.subject(issuer, id)).chain([id.to_owned()]);
-        found.extend(subjects.map(|subject| (issuer.to_owned(), subject)));
+        let spellings = Spellings::of_id(&Redactor::default(), &keys, id).with_imported(&keys, issuer);
+        found.extend(spellings.all().map(|subject| (issuer.to_owned(), subject.to_owned())));
     }
     Ok(found)
 }
@@ -61,6 +54,8 @@ struct SearchResult {
     tried: Vec<(v1::Key, v1::KeyCount)>,
     /// Entries, containments and incidents, by kind and address.
     others: Vec<(&'static str, String)>,
+    /// Whether the tenant's pseudonym key is at hand.
+    has_key: bool,
 }
 
 async fn find(at: &RequestContext) -> Result<WithBasis<SearchResult>> {
@@ -68,6 +63,11 @@ async fn find(at: &RequestContext) -> Result<WithBasis<SearchResult>> {
     let typed = exact.trim();
     ensure!((1..=4_096).contains(&typed.len()), "cannot search for that: an id has 1 to 4,096 bytes");
     let mut keys: Vec<_> = BTreeSet::from([exact, typed]).into_iter().flat_map(|id| KINDS.map(|kind| at.key(kind, id))).collect();
+    for kind in KINDS {
+        let hidden = views::names::candidates(&at.tenant, kind, typed, connection)?;
+        keys.extend(hidden.into_iter().flatten().map(|spelling| at.key(kind, &spelling)));
+    }
+    let has_key = !connection.tenant_keys.pseudonym_keys(&at.tenant)?.is_empty();
     let people: BTreeSet<_> =
         principals(at, typed).await?.into_iter().map(|(issuer, subject)| format!("{issuer} {subject}").trim_start().to_owned()).collect();
     keys.extend(people.iter().map(|it| at.key(Dimension::Principal, it)));
@@ -85,7 +85,7 @@ async fn find(at: &RequestContext) -> Result<WithBasis<SearchResult>> {
         }
     }
     let counts = views::lineage::count(&keys, 0, connection).await?;
-    Ok(counts.map(|counts| SearchResult { tried: keys.into_iter().zip(counts).collect(), others }))
+    Ok(counts.map(|counts| SearchResult { tried: keys.into_iter().zip(counts).collect(), others, has_key }))
 }
 
 impl Screen for SearchScreen {
@@ -135,7 +135,7 @@ impl SearchResult {
             p { "The ledger has keys for the exact id of a session, agent, person, resource, tool (as server/name), server, system, credential, collector or rule. "
                 "You can also type an incident, or the number of an entry or a containment. It has no key for names, trace ids, parts of ids, or the text of calls." }
             p { "For a person, try the issuer, a space and the subject. "
-                @if at.console.pseudonyms.is_empty() { "Imports store people under pseudonyms: start the console with " code { "--pseudonym-key" } " to find those." } }
+                @if !self.has_key { "E-mail addresses and imported users are stored as pseudonyms, and this console has no key for them: copy the tenant's " code { "pseudonym.key" } " to the place that " code { "proofline access keys tenant" } " names, or start the console with " code { "--pseudonym-key" } "." } }
             p { a href=(at.address("/lineage", &self.lineage_query())) { "Run a verified query for this id" } }
         }
     }

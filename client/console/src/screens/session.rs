@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
-use proofline_verifier::{LogEntry, WatchCoverage};
+use proofline_verifier::{LogEntry, WatchCoverage, describe::QuantityTally};
 use proofline_views::{
     Listing,
     action::{is_action, is_blocked},
@@ -17,6 +17,7 @@ use proofline_views::{
 
 use crate::{
     containment_state::decide,
+    content::{self, ContentRequest, ContentState},
     context::RequestContext,
     export,
     html::{self, Tone, panel, table, text, time},
@@ -33,6 +34,7 @@ pub(super) struct SessionScreen {
     /// The events that were rejected after the seal.
     rejected: Option<Rejections>,
     lineage: LineageTrace,
+    content: ContentState,
 }
 
 fn lineage_query(at: &RequestContext) -> QueryParams {
@@ -56,6 +58,15 @@ impl Screen for SessionScreen {
         view.update(|it| it.lineage.add(view, entries));
         view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries).await;
         Ok(())
+    }
+
+    fn content_request(&self, at: &RequestContext) -> Option<ContentRequest> {
+        let session: Vec<_> = self.lineage.entries.values().filter(|it| session_of(it) == at.query.text("id")).cloned().collect();
+        Some(ContentRequest { wanted: session.clone(), session })
+    }
+
+    fn set_content(&mut self, content: ContentState) {
+        self.content = content;
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
@@ -118,7 +129,9 @@ impl SessionScreen {
         let (shown, links) = at.pages("page", entries.len());
         let rows = html! {
             @for (position, entry) in entries.iter().enumerate().skip(shown.start).take(shown.len()) {
-                (self.lineage.row(at, &self.lineage.action(entry), false))
+                @let action = self.lineage.action(entry);
+                (self.lineage.row(at, &action, false))
+                (self.content.row(at, [entry.index.0].into_iter().chain(action.outcome.as_ref().map(|it| it.index))))
                 @for (_, gap) in gaps.iter().filter(|(after, _)| *after == position) {
                     tr.gap data-key={ "gap" (gap.from_unix_ns) } { td colspan="5" {
                         strong { "Gap. " } "Not monitored from " (time(gap.from_unix_ns)) @if let Some(to) = gap.to_unix_ns { " to " (time(to)) } @else { " onward" } "."
@@ -126,10 +139,18 @@ impl SessionScreen {
                 }
             }
         };
+        let mut tally = QuantityTally::default();
+        own.iter().for_each(|entry| tally.add(entry));
         let refused = own.iter().filter(|it| is_action(it) && is_blocked(it)).count();
         html! {
             (self.lineage.problems())
-            p { strong { (self.lineage.total(own.len(), "entry")) } " · " (html::count(refused, "action")) " not allowed" @if !gaps.is_empty() { " · " (html::count(gaps.len(), "gap")) } }
+            p { strong { (self.lineage.total(own.len(), "entry")) } " · " (html::count(refused, "action")) " not allowed" @if !gaps.is_empty() { " · " (html::count(gaps.len(), "gap")) }
+                @for quantity in tally.total().phrases() { " · " strong { (quantity) } } }
+            (self.content.button(at, "Show prompts, commands and results", own.iter().copied()))
+            // The prompt of a sub-agent is in its parent's session.
+            @for inherited in self.content.all().iter().filter(|it| it.is_prompt() && own.binary_search_by_key(&it.index.0, |entry| entry.index.0).is_err()) {
+                (content::excerpt(at, inherited))
+            }
             (links)
             (table(&["Entry", "Time", "Event", "Verdict", "Outcome"], self.lineage.none("No entries in this session."), rows))
             (links)

@@ -50,11 +50,21 @@ impl Screen for SessionsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let (params, client) = (&view.query, &view.connection().client);
         let people = if let Some(typed) = params.get("person") { principals(view, typed.trim()).await? } else { BTreeSet::new() };
+        let resource =
+            proofline_views::names::recorded(&view.tenant, Dimension::Resource, params.text("resource"), view.connection()).await?;
+        if let Some(address) = params
+            .get("person")
+            .filter(|typed| proofline_client::has_address(typed) && people.iter().all(|(_, subject)| typed.contains(subject)))
+        {
+            // There is no key. This says so, unless the log has the address in clear.
+            let issuers: BTreeSet<_> = people.iter().map(|(issuer, _)| issuer.as_str()).collect();
+            proofline_views::names::require_clear(&view.tenant, issuers, address.trim(), view.connection()).await?;
+        }
         let filter = v1::SessionFilter {
             agent_id: params.text("agent").to_owned(),
             subjects: people.into_iter().map(|(_, subject)| subject).collect::<BTreeSet<_>>().into_iter().collect(),
             tool: params.text("tool").to_owned(),
-            resource: params.text("resource").to_owned(),
+            resource: resource.into_iter().next().unwrap_or_default(),
             verdict: params.choice("verdict", &VERDICTS.map(|(name, _, verdict)| (name, verdict)))?.map_or(0, Into::into),
             from_unix_ns: params.time("from")?.unwrap_or_default(),
             to_unix_ns: params.time("to")?.unwrap_or_default(),

@@ -41,6 +41,8 @@ pub struct OcsfMapping {
     pub tenant_id: String,
     pub issuer: String,
     pub pseudonyms: Pseudonyms,
+    /// Says which users stay as they are, for a later filter that gives them their pseudonyms.
+    pub keeps: fn(&str) -> bool,
     /// Attributes that name the agent; empty for the usual ones.
     pub agent_from: Vec<String>,
     /// Beginnings of resource names, and their replacements.
@@ -223,7 +225,7 @@ impl OcsfMapping {
         let initiator = record.text(&USER).map(|user| v1::Principal {
             kind: kind.into(),
             issuer: self.issuer.clone(),
-            subject: self.pseudonyms.subject(&self.issuer, &user),
+            subject: if (self.keeps)(&user) { user } else { self.pseudonyms.subject(&self.issuer, &user) },
             ..Default::default()
         });
         let is_whole = agent.is_some() && initiator.is_some();
@@ -260,6 +262,7 @@ mod tests {
                 tenant_id: "acme".to_owned(),
                 issuer: "https://idp.test".to_owned(),
                 pseudonyms: Pseudonyms::AsGiven,
+                keeps: |_| false,
                 agent_from: agent_from.iter().map(|it| (*it).to_owned()).collect(),
                 renamed: Vec::new(),
             };

@@ -3,21 +3,25 @@
 use std::fmt;
 
 use anyhow::{Result, bail};
-use proofline_client::PayloadRead;
+use proofline_client::{PayloadRead, Reason};
 use proofline_ledger::approval_digest;
-use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, escape};
+use proofline_proto::{
+    content::{ARGUMENTS, ContentKind, DroppedPayload},
+    v1,
+};
+use proofline_verifier::{
+    EntryIndex,
+    describe::{self, ContentText},
+};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::connection::Connection;
+use crate::{connection::Connection, json::Decimal};
 
-/// Name of the payload that holds the arguments of a call.
-const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
 /// Recorded in the log with the reader's identity.
-const PURPOSE: &str = "an action that waits for an approval";
+pub(super) const PURPOSE: &str = "an action that waits for an approval";
 const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
 
 /// The call that an approval would allow.
@@ -27,6 +31,13 @@ pub struct PendingCall {
     pub tool: String,
     #[serde(flatten)]
     pub arguments: CallArguments,
+    /// The size of the arguments, if only their beginning is shown. An approval covers all of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Decimal")]
+    arguments_cut_from_bytes: Option<Decimal>,
+    /// The verified arguments for people.
+    #[serde(skip)]
+    pub shown: Option<ContentText>,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -55,23 +66,38 @@ impl PendingCall {
         let Some(intent) = &request.intent else { return Ok(named) };
         let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
         let found = connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await;
-        let arguments = match found {
-            Ok(PayloadRead::Given { content, .. }) => match is_bound(&content, &intent.action_digest) {
-                true => CallArguments::Verified(String::from_utf8_lossy(&content).into_owned()),
-                false => CallArguments::Unavailable("the kept arguments are not those that the approval would cover".to_owned()),
+        let why = match found {
+            Ok(PayloadRead::Given { content, .. }) if is_bound(commitment, &content, &intent.action_digest) => {
+                let shown = ContentText::new(ContentKind::Arguments, Some(intent), &content);
+                let arguments = CallArguments::Verified(String::from_utf8_lossy(&content).into_owned());
+                return Ok(Self { arguments, arguments_cut_from_bytes: shown.cut_from_bytes.map(Decimal), shown: Some(shown), ..named });
+            }
+            Ok(PayloadRead::Given { .. }) => "the kept arguments are not those that the approval would cover".to_owned(),
+            Ok(PayloadRead::Erased { by }) => format!("{NOT_KEPT}: entry {} erased them", by.0),
+            Ok(PayloadRead::NotHeld(Reason::PayloadExpired)) => "nobody can see what this call does: its arguments have expired".to_owned(),
+            Ok(PayloadRead::NotHeld(_)) => match DroppedPayload::of(commitment) {
+                Some(dropped) => format!("{NOT_KEPT}: {}", describe::dropped(dropped)),
+                None => NOT_KEPT.to_owned(),
             },
-            Ok(PayloadRead::Erased { by }) => CallArguments::Unavailable(format!("{NOT_KEPT}: entry {} erased them", by.0)),
-            Ok(PayloadRead::NotHeld(_)) => CallArguments::Unavailable(NOT_KEPT.to_owned()),
-            Err(error) => CallArguments::Unavailable(format!("its arguments cannot be read: {error}")),
+            Err(error) => format!("its arguments cannot be read: {error}"),
         };
-        Ok(Self { arguments, ..named })
+        Ok(Self::without_arguments(named.tool, why))
+    }
+
+    fn without_arguments(tool: String, why: String) -> Self {
+        Self { tool, arguments: CallArguments::Unavailable(why), arguments_cut_from_bytes: None, shown: None }
+    }
+
+    /// Warns that an approval covers more than the approver can read.
+    pub fn warning(&self) -> Option<String> {
+        let bytes = describe::grouped(self.arguments_cut_from_bytes?.0);
+        Some(format!("only the beginning of the arguments is shown; an approval covers all {bytes} bytes"))
     }
 
     /// Builds the call from the list entry alone, without arguments.
     pub(super) fn named(request: &v1::Approval) -> Result<Self> {
         let Some(intent) = &request.intent else {
-            let arguments = CallArguments::Unavailable("the node runs an older release, which does not show the call".to_owned());
-            return Ok(Self { tool: "?".to_owned(), arguments });
+            return Ok(Self::without_arguments("?".to_owned(), "the node runs an older release, which does not show the call".to_owned()));
         };
         let digest = approval_digest(&request.tenant_id, &request.session_id, &request.agent_id, intent);
         if digest.0.as_slice() != request.action_digest {
@@ -80,7 +106,7 @@ impl PendingCall {
         let tool = intent.tool.clone().unwrap_or_default();
         let name = if tool.name.is_empty() { intent.verb().as_str_name().to_ascii_lowercase() } else { tool.name };
         let tool = if tool.server_id.is_empty() { name } else { format!("{name} of {}", tool.server_id) };
-        Ok(Self { tool, arguments: CallArguments::Unavailable(NOT_KEPT.to_owned()) })
+        Ok(Self::without_arguments(tool, NOT_KEPT.to_owned()))
     }
 
     /// Formats the call in one line of at most `characters`.
@@ -93,19 +119,27 @@ impl PendingCall {
     }
 }
 
+/// One line, not escaped. The caveats come before the arguments, so that truncating keeps them.
 impl fmt::Display for PendingCall {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.arguments {
-            CallArguments::Verified(text) => write!(out, "{} {}", escape(&self.tool), escape(text)),
-            CallArguments::Unavailable(why) => write!(out, "{} ({why})", escape(&self.tool)),
+        out.write_str(&self.tool)?;
+        self.shown.iter().flat_map(ContentText::caveats).try_for_each(|caveat| write!(out, " ({caveat})"))?;
+        match (&self.arguments, self.shown.as_ref().filter(|shown| shown.is_command)) {
+            (CallArguments::Verified(_), Some(command)) => {
+                command.other_arguments.iter().try_fold(write!(out, " $ {}", command.text)?, |(), json| write!(out, "  (with {json})"))
+            }
+            (CallArguments::Verified(text), None) => write!(out, " {text}"),
+            (CallArguments::Unavailable(why), _) => write!(out, " ({why})"),
         }
     }
 }
 
-/// Checks the content against the digest: verbatim, or as JSON with sorted keys and no spaces.
-fn is_bound(content: &[u8], digest: &[u8]) -> bool {
+/// Returns whether content that matches its commitment is what an intent's digest binds. Either the digest is that of the commitment, whose
+/// salt is derived from the exact arguments, or it is the SHA-256 of the content: verbatim, or as JSON with sorted keys and no spaces.
+fn is_bound(commitment: &v1::Commitment, content: &[u8], digest: &[u8]) -> bool {
     let has_digest = |text: &[u8]| Sha256::digest(text).as_slice() == digest;
-    has_digest(content)
+    commitment.digest == digest
+        || has_digest(content)
         || serde_json::from_slice::<Value>(content).is_ok_and(|mut json| {
             json.sort_all_objects();
             has_digest(json.to_string().as_bytes())
@@ -139,16 +173,21 @@ mod tests {
 
     #[test]
     fn arguments_are_those_of_the_digest_however_they_were_spaced() {
+        let other = v1::Commitment { digest: vec![7; 32], ..Default::default() };
+        assert!(is_bound(&other, b"[REDACTED:password]", &other.digest));
         let digest = Sha256::digest(br#"{"a":1,"b":{"c":2,"d":3}}"#);
-        assert!(is_bound(br#"{"a":1,"b":{"c":2,"d":3}}"#, &digest));
-        assert!(is_bound(b"{ \"b\": {\"d\": 3, \"c\": 2},\n \"a\": 1 }", &digest));
-        assert!(!is_bound(br#"{"a":1,"b":{"c":2,"d":4}}"#, &digest));
-        assert!(!is_bound(b"{", &digest));
+        assert!(is_bound(&other, br#"{"a":1,"b":{"c":2,"d":3}}"#, &digest));
+        assert!(is_bound(&other, b"{ \"b\": {\"d\": 3, \"c\": 2},\n \"a\": 1 }", &digest));
+        assert!(!is_bound(&other, br#"{"a":1,"b":{"c":2,"d":4}}"#, &digest));
+        assert!(!is_bound(&other, b"{", &digest));
     }
 
     #[test]
     fn a_long_call_is_cut_between_characters() {
-        let call = PendingCall { tool: "söng".to_owned(), arguments: CallArguments::Verified("{}".to_owned()) };
+        let call = PendingCall {
+            arguments: CallArguments::Verified("{}".to_owned()),
+            ..PendingCall::without_arguments("söng".to_owned(), String::new())
+        };
         assert_eq!((call.truncated(3), call.truncated(20)), ("sön…".to_owned(), "söng {}".to_owned()));
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
-use proofline_verifier::{EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage};
+use proofline_verifier::{EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally};
 
 use super::result::{Completeness, QueryResult};
 use crate::{
@@ -99,6 +99,7 @@ pub struct LiveLineage {
     pub edges: Vec<LineageEdge>,
     pub sessions: BTreeMap<String, SessionNode>,
     pub reached: BTreeMap<Dimension, BTreeMap<String, KeyUsage>>,
+    pub quantities: QuantityTally,
     /// The outcome of each intent, by session and event id.
     outcomes: BTreeMap<(String, Vec<u8>), u64>,
     streamed: BTreeSet<u64>,
@@ -210,6 +211,7 @@ impl LiveLineage {
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
         let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
         let Some(event) = entry.event.as_ref().filter(|_| is_new) else { return };
+        self.quantities.add(entry);
         let resources: Vec<&v1::Resource> = match &event.body {
             Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
             Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),

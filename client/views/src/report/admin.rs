@@ -80,6 +80,26 @@ pub struct KeyReport {
     pub public_key: String,
 }
 
+/// The key files of a tenant.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct TenantKeyReport {
+    pub tenant: String,
+    pub files: Vec<TenantKeyFile>,
+    /// The pseudonym that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub pseudonym: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct TenantKeyFile {
+    /// `pseudonym`, `older_pseudonym` or `digest`.
+    pub purpose: &'static str,
+    pub file: String,
+    /// The fingerprints of its keys, the current one first. Empty if the file does not exist.
+    pub fingerprints: Vec<String>,
+}
+
 /// A new signing key for outlets.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct OutletKeyReport {

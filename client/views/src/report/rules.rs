@@ -18,6 +18,9 @@ pub enum RuleCheck {
         problems: [ProblemReport; 0],
         /// Whether the set denies even an ordinary event, for every action.
         denies_everything: bool,
+        /// The e-mail addresses in the text. Events have pseudonyms in their place, so a comparison with one never matches.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        addresses: Vec<AddressInRules>,
     },
     Invalid {
         problems: Vec<ProblemReport>,
@@ -36,10 +39,36 @@ pub struct ProblemReport {
     fault: String,
 }
 
+/// An e-mail address in the text of a rule set.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct AddressInRules {
+    /// Counted from 1.
+    pub line: usize,
+    pub address: String,
+}
+
+impl AddressInRules {
+    /// Finds addresses, and patterns for them such as `*@acme.example`.
+    pub fn find(rules: &str) -> Vec<Self> {
+        let of_line = |(line, text): (usize, &str)| {
+            let text = text.replace("*@", "ANY@");
+            proofline_client::addresses(&text).map(|address| Self { line, address: address.replace("ANY@", "*@") }).collect::<Vec<_>>()
+        };
+        (1..).zip(rules.lines()).flat_map(of_line).collect()
+    }
+}
+
 impl RuleCheck {
     pub fn valid(set: &RuleSet) -> Self {
         let rules = set.rules().map(RuleSummary::from).collect();
-        Self::Valid { digest: hex::encode(set.digest().0), engine: ENGINE, rules, problems: [], denies_everything: set.denies_everything() }
+        Self::Valid {
+            digest: hex::encode(set.digest().0),
+            engine: ENGINE,
+            rules,
+            problems: [],
+            denies_everything: set.denies_everything(),
+            addresses: AddressInRules::find(set.text()),
+        }
     }
 
     pub fn invalid(problems: &[RuleProblem]) -> Self {

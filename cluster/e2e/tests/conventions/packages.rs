@@ -46,15 +46,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-console",
-        &[
-            "proofline-client",
-            "proofline-forms",
-            "proofline-ledger",
-            "proofline-proto",
-            "proofline-traces",
-            "proofline-verifier",
-            "proofline-views",
-        ],
+        &["proofline-client", "proofline-forms", "proofline-ledger", "proofline-proto", "proofline-verifier", "proofline-views"],
         &[],
     ),
     (

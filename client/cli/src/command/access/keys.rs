@@ -10,9 +10,10 @@ use clap::Subcommand;
 use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
-use proofline_views::report::admin::KeyReport;
+use proofline_views::{Connection, report::admin::KeyReport};
 use zeroize::Zeroizing;
 
+use super::tenant_keys::{self, TenantKeysArguments};
 use crate::{
     output::{CommandOutput, facts},
     prompt::read_key,
@@ -41,9 +42,11 @@ pub(crate) enum KeysCommand {
         /// Key file
         file: PathBuf,
     },
+    /// Show, create, add to and rotate the pseudonym and digest keys of a tenant
+    Tenant(TenantKeysArguments),
 }
 
-pub(super) fn run(command: KeysCommand) -> Result<CommandOutput> {
+pub(super) fn run(command: KeysCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         KeysCommand::Generate { file, passphrase } => {
             let key = generate_key()?;
@@ -64,6 +67,7 @@ pub(super) fn run(command: KeysCommand) -> Result<CommandOutput> {
             new.persist(&file)?;
             Ok(show(&file, &key))
         }
+        KeysCommand::Tenant(it) => tenant_keys::run(&it, &connect()?),
         KeysCommand::Show { file } => Ok(show(&file, &read_key(&file)?)),
     }
 }

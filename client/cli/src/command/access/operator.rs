@@ -24,9 +24,12 @@ pub(crate) enum OperatorCommand {
         /// Role of the signing key, which decides what it may sign, repeatable
         #[arg(long = "role", value_enum, required = true)]
         roles: Vec<OperatorRoleName>,
-        /// This person's subject in events; operators cannot approve their own requests
+        /// This person's subject in events, or their e-mail address; operators cannot approve their own requests
         #[arg(long, default_value = "")]
         subject: String,
+        /// Tenant whose key gives the pseudonym of an address
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: Option<String>,
         #[command(flatten)]
         signing: SigningArguments,
     },
@@ -63,7 +66,8 @@ impl From<OperatorRoleName> for v1::OperatorRole {
 
 pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        OperatorCommand::Register { id, public_key, roles, subject, signing } => {
+        OperatorCommand::Register { id, public_key, roles, subject, tenant, signing } => {
+            let subject = views::names::operator_subject(tenant.as_deref(), &subject, connection)?;
             let roles = roles.into_iter().map(|name| v1::OperatorRole::from(name).into()).collect();
             let operator = v1::OperatorKey { operator_id: id, public_key: public_key.load()?, roles, subject };
             submit(Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }), &signing, connection).await
@@ -77,7 +81,20 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::operators(connection).await?.value;
-    Ok(CommandOutput::new(table(HEADINGS, list.operators.iter().map(|operator| row(operator))), list))
+    let active = list.operators.iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator.as_ref());
+    let note = active.filter_map(clear_subject_warning).collect::<Vec<_>>().join("\n");
+    Ok(CommandOutput::new(table(HEADINGS, list.operators.iter().map(|operator| row(operator))), list).with_note(note))
+}
+
+/// Warns of an operator whose subject is an address, which the ledger cannot match with the pseudonym in events.
+pub(crate) fn clear_subject_warning(operator: &v1::OperatorKey) -> Option<String> {
+    proofline_client::has_address(&operator.subject).then(|| {
+        format!(
+            "warning: the log has the address of operator {} in clear, while events have its pseudonym, so the ledger cannot stop them from \
+             approving their own calls. Register them again with `proofline access operator register --subject ADDRESS --tenant TENANT`",
+            proofline_verifier::escape(&operator.operator_id)
+        )
+    })
 }
 
 const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STATE"];

@@ -56,6 +56,9 @@ pub(crate) struct AppendArguments {
     /// Vantage of events without one: where they were observed [default: the profile's, else self-reported]
     #[arg(long, value_enum)]
     pub(crate) vantage: Option<VantageName>,
+    /// Append the events exactly as given; secrets, e-mail addresses and user names in them then stay in the log for ever
+    #[arg(long)]
+    pub(crate) no_privacy_filter: bool,
 }
 
 pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<CommandOutput> {
@@ -64,7 +67,8 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
         arguments.vantage = own.vantage()?;
     }
     arguments.tenant = arguments.tenant.or(own.tenant);
-    let mut collector = arguments.lane.open(connection)?;
+    let collector = arguments.lane.open(connection)?;
+    let mut collector = if arguments.no_privacy_filter { collector.without_privacy_filter() } else { collector };
     let scope = CollectorScope::of(&own.id, connection).await;
     check(&arguments, &scope)?;
     let mut appending = AppendProgress { scope, ..AppendProgress::default() };

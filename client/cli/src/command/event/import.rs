@@ -3,6 +3,7 @@
 pub(crate) mod arguments;
 mod dry_run;
 mod ocsf;
+mod privacy;
 mod reader;
 mod report;
 mod traces;
@@ -14,22 +15,15 @@ use std::{
 
 use anyhow::{Result, bail};
 use indicatif::ProgressBar;
-use proofline_client::{AppendError, Collector, SourceEvent};
-use proofline_traces::Pseudonyms;
+use proofline_client::{AppendError, Collector, Privacy, SourceEvent};
 use proofline_views::Connection;
 
 use self::{
-    arguments::{ImportArguments, ImportCommand, SubjectMode},
+    arguments::{ImportArguments, ImportCommand},
     reader::{EventOwner, ImportItem, ImportReader},
     report::ImportReport,
 };
-use crate::{
-    exit::Exit,
-    lane::warn_of_loss,
-    otlp::content::{PayloadStore, pseudonyms},
-    output::CommandOutput,
-    progress,
-};
+use crate::{exit::Exit, lane::warn_of_loss, otlp::content::PayloadStore, output::CommandOutput, progress};
 
 /// Events per batch: enough to amortize the signature and the fsync.
 const BATCH_EVENTS: usize = 512;
@@ -55,7 +49,7 @@ async fn import<R: ImportReader>(
     let connection = connect()?;
     let since = Instant::now();
     let mut import = Import::new(arguments, payloads, &connection)?;
-    let whose = whose(arguments, &connection)?;
+    let whose = EventOwner::of(arguments, privacy::pseudonyms(arguments, arguments.tenant.as_deref().unwrap_or_default(), &connection)?);
     if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
         bail!(
             "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not cover: it is new, or an old copy, and their \
@@ -99,27 +93,21 @@ async fn import<R: ImportReader>(
 /// An import in progress.
 struct Import {
     collector: Collector,
+    collector_id: String,
+    privacy: Privacy,
     payloads: Option<PayloadStore>,
     batch: Vec<SourceEvent>,
     report: ImportReport,
     progress: ProgressBar,
 }
 
-fn whose(arguments: &ImportArguments, connection: &Connection) -> Result<EventOwner> {
-    let pseudonyms = match arguments.subjects {
-        SubjectMode::AsGiven => Pseudonyms::AsGiven,
-        SubjectMode::Pseudonym => {
-            let beside = || arguments.lane.journals(connection).join("pseudonym.key");
-            pseudonyms(&arguments.pseudonym_key.clone().unwrap_or_else(beside))?
-        }
-    };
-    Ok(EventOwner::of(arguments, pseudonyms))
-}
-
 impl Import {
     fn new(arguments: &ImportArguments, payloads: Option<&Path>, connection: &Connection) -> Result<Self> {
         Ok(Self {
-            collector: arguments.lane.open(connection)?,
+            // The import filters each event itself, because digests and file names derive from the filtered session id.
+            collector: arguments.lane.open(connection)?.without_privacy_filter(),
+            collector_id: arguments.lane.named(connection)?.id,
+            privacy: Privacy::with_keys(&connection.client, privacy::tenant_keys(arguments, connection)),
             payloads: payloads.map(PayloadStore::open).transpose()?,
             batch: Vec::new(),
             report: ImportReport::default(),
@@ -177,10 +165,19 @@ impl Import {
     }
 
     async fn take_event(&mut self, ImportItem { key, mut event, content, .. }: ImportItem) -> Result<()> {
-        if let Some(payloads) = self.payloads.as_mut().filter(|_| !content.is_empty()) {
-            payloads.commit(&mut event, &content)?;
-            self.report.committed += content.len() as u64;
+        self.privacy.filter(&mut event)?;
+        self.privacy.filter_names(&self.collector_id, &mut event).await?;
+        let bound = privacy::key_digest(&self.privacy, &mut event, &content)?;
+        match self.payloads.as_mut().filter(|_| !content.is_empty()) {
+            Some(payloads) => {
+                let kept = privacy::commit(&self.privacy, &mut event, &content, bound)?;
+                payloads.keep(&event, &kept)?;
+                self.report.committed += kept.len() as u64;
+            }
+            None => event.payloads.clear(),
         }
+        // A pseudonym may be longer than its address.
+        let event = proofline_client::truncate_event(event);
         self.batch.push(SourceEvent::read_from(key, &event));
         if self.batch.len() >= BATCH_EVENTS { self.send().await } else { Ok(()) }
     }

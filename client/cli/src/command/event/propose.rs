@@ -58,7 +58,7 @@ pub(crate) struct ProposeArguments {
     /// Agent that is about to act
     #[arg(long, value_name = "ID")]
     pub(crate) agent: String,
-    /// Person for whom it acts: the subject at the identity provider, or a pseudonym
+    /// Person for whom it acts: the subject at the identity provider. An e-mail address is recorded as its pseudonym
     #[arg(long)]
     pub(crate) subject: String,
     /// Identity provider of the subject

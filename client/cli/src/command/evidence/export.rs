@@ -98,6 +98,9 @@ pub(crate) async fn export(
     arguments: ExportOptions,
     connection: &Connection,
 ) -> Result<(CommandOutput, Integrity)> {
+    let arguments =
+        ExportOptions { purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?, ..arguments };
+    let question = proofline_views::names::query(question, connection).await?;
     let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
     let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };

@@ -90,7 +90,10 @@ pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result
         HoldCommand::Place(it) => {
             let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
             let target = v1::Target { kind: v1::TargetKind::from(kind).into(), tenant_id: tenant, id };
-            submit(Action::PlaceHold(v1::PlaceHold { target: Some(target), matter, authority }), &signing, connection).await
+            let action =
+                |target| Action::PlaceHold(v1::PlaceHold { target: Some(target), matter: matter.clone(), authority: authority.clone() });
+            let target = crate::command::signing::cover_older_spellings(&target, action, &signing, connection).await?;
+            submit(action(target), &signing, connection).await
         }
         HoldCommand::Release { id, reason, signing } => {
             submit(Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), &signing, connection).await

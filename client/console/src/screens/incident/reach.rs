@@ -22,7 +22,10 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     if lineage.reached.is_empty() {
         return html::empty(lineage.none("No events."));
     }
-    html! { @for kind in KINDS { @if let Some(reached) = lineage.reached.get(&kind) { (of_kind(at, lineage, kind, reached)) } } }
+    html! {
+        @for quantity in lineage.quantities.total().phrases() { p.lead { strong { (quantity) } @if !lineage.is_complete() { " so far" } } }
+        @for kind in KINDS { @if let Some(reached) = lineage.reached.get(&kind) { (of_kind(at, lineage, kind, reached)) } }
+    }
 }
 
 fn of_kind(at: &RequestContext, lineage: &LineageTrace, kind: Dimension, reached: &BTreeMap<String, KeyUsage>) -> Markup {

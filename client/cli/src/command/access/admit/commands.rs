@@ -35,7 +35,14 @@ pub(super) async fn admit(files: &mut [RequestFile], arguments: &AdmitArguments,
     let endpoints: Vec<String> = connection.profile.endpoints.iter().map(ToString::to_string).collect();
     let mut outcomes = Vec::new();
     for it in files.iter_mut() {
-        let actions = actions(it, replacement.as_ref());
+        let mut actions = actions(it, replacement.as_ref());
+        for action in &mut actions {
+            if let (Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }), RequestedIdentity::Person { tenant, .. }) =
+                (action, &it.request.wants)
+            {
+                operator.subject = proofline_views::names::operator_subject(Some(tenant), &operator.subject, connection)?;
+            }
+        }
         let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
         if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
             it.request.commands = signed.iter().map(|(command, _)| hex::encode(command.encode_to_vec())).collect();

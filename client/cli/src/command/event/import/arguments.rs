@@ -89,10 +89,10 @@ pub(crate) struct ImportArguments {
     /// Identity provider of the users in the files
     #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
     pub(crate) issuer: Option<String>,
-    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque
+    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque. E-mail addresses always become pseudonyms
     #[arg(long, value_enum, default_value = "pseudonym")]
     pub(crate) subjects: SubjectMode,
-    /// Key of the pseudonyms, created if missing [default: `pseudonym.key` in the directory of the journals]
+    /// Key for user ids that are not e-mail addresses, created if missing [default: `pseudonym.key` beside the journals if it exists, else the tenant's]
     #[arg(long, value_name = "FILE")]
     pub(crate) pseudonym_key: Option<PathBuf>,
     /// Import although this journal does not cover the lane's earlier batches; events that are in the log are appended again

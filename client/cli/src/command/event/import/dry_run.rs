@@ -3,37 +3,34 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use proofline_client::{EventFilter, Privacy, PseudonymKey, Redactor};
 use proofline_forms as form;
+use proofline_proto::v1::event::Body;
 use proofline_traces::Pseudonyms;
 use proofline_views::Connection;
 
 use super::{
     arguments::{ImportArguments, SubjectMode},
-    reader::{EventOwner, ImportReader},
+    privacy,
+    reader::{EventOwner, ImportItem, ImportReader},
     report::ImportReport,
 };
 use crate::{
-    otlp::content::{ephemeral_pseudonyms, known_pseudonyms},
     output::{CommandOutput, print_text},
     progress,
 };
 
-/// Writes nothing, not even a key. Without a pseudonym key, the pseudonyms of this run are throwaway.
+/// Writes nothing, not even a key. In place of a missing key it uses a throwaway one. Every session counts as new.
 pub(super) async fn run<R: ImportReader>(
     input: &R::Arguments,
     arguments: &ImportArguments,
     connection: Option<&Connection>,
 ) -> Result<CommandOutput> {
     let since = Instant::now();
+    let keys = DryRunKeys::read(arguments, connection)?;
     let pseudonyms = match arguments.subjects {
         SubjectMode::AsGiven => Pseudonyms::AsGiven,
-        SubjectMode::Pseudonym => match known(arguments, connection)? {
-            Some(known) => known,
-            None => {
-                anstream::eprintln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
-                ephemeral_pseudonyms()?
-            }
-        },
+        SubjectMode::Pseudonym => Pseudonyms::Keyed(Box::new(*keys.of_users.as_bytes())),
     };
     let progress = progress::counter("events");
     let mut report = ImportReport::default();
@@ -45,6 +42,7 @@ pub(super) async fn run<R: ImportReader>(
         let Some(items) = items else { break };
         let mut lines = String::new();
         for mut item in items.into_iter().filter(|it| shown.insert(it.key)) {
+            keys.filter(&mut item)?;
             if arguments.tenant.is_none() {
                 item.event.tenant_id.clear();
             }
@@ -62,8 +60,49 @@ pub(super) async fn run<R: ImportReader>(
     Ok(report.judge(CommandOutput::printed().with_note(report.notes())))
 }
 
-fn known(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Option<Pseudonyms>> {
-    let beside = || Some(arguments.lane.journals(connection?).join("pseudonym.key"));
-    let path = arguments.pseudonym_key.clone().or_else(beside);
-    Ok(path.map(|path| known_pseudonyms(&path)).transpose()?.flatten())
+/// The keys that the import would use, as far as they exist.
+struct DryRunKeys {
+    of_users: PseudonymKey,
+    filter: EventFilter,
+    /// `None` if the tenant has no digest key yet.
+    privacy: Option<Privacy>,
+    throwaway: [u8; 32],
+}
+
+impl DryRunKeys {
+    fn read(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Self> {
+        let (own, mut current, mut privacy) = (privacy::own_key(arguments, connection)?, None, None);
+        if let Some((connection, tenant)) = connection.zip(arguments.tenant.as_deref()) {
+            let keys = privacy::tenant_keys(arguments, connection);
+            current = keys.pseudonym_keys(tenant)?.into_iter().next();
+            privacy = keys.digest_key(tenant)?.map(|_| Privacy::with_keys(&connection.client, keys));
+        }
+        let current = current.or_else(|| own.clone());
+        if current.is_none() && arguments.subjects == SubjectMode::Pseudonym {
+            anstream::eprintln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
+        }
+        let mut throwaway = [0; 32];
+        getrandom::fill(&mut throwaway)?;
+        let current = current.unwrap_or(PseudonymKey::new(throwaway));
+        Ok(Self {
+            of_users: own.unwrap_or_else(|| current.clone()),
+            filter: EventFilter::new(&Redactor::default(), current),
+            privacy,
+            throwaway,
+        })
+    }
+
+    fn filter(&self, item: &mut ImportItem) -> Result<()> {
+        self.filter.filter(&mut item.event);
+        self.filter.filter_new_names(&mut item.event);
+        match (&self.privacy, &mut item.event.body) {
+            (Some(keyed), _) => drop(privacy::key_digest(keyed, &mut item.event, &item.content)?),
+            (None, Some(Body::ActionIntent(intent))) if !intent.action_digest.is_empty() => {
+                intent.action_digest = blake3::keyed_hash(&self.throwaway, &intent.action_digest).as_bytes().to_vec();
+            }
+            (None, _) => {}
+        }
+        item.event.payloads.clear();
+        Ok(())
+    }
 }

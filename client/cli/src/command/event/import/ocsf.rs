@@ -48,6 +48,7 @@ impl ImportReader for OcsfReader {
                 tenant_id,
                 issuer,
                 pseudonyms,
+                keeps: proofline_client::has_address,
                 agent_from: arguments.agent_from.clone(),
                 renamed: arguments.rename.clone(),
             },

@@ -47,7 +47,7 @@ impl ImportReader for OtlpReader {
     }
 
     async fn next(&mut self) -> Option<Vec<ImportItem>> {
-        let mapped = self.source.map(self.incoming.next().await?);
+        let mapped = self.source.map_keeping(self.incoming.next().await?, proofline_client::has_address);
         self.mapped += mapped.summary;
         self.incoming.report(mapped.troubles);
         let item = |it: MappedEvent| ImportItem {

@@ -1,0 +1,111 @@
+//! Prompts, commands and results, in order.
+//!
+//! Every line of content starts with a gutter, so that it cannot pass for a line of this program's.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proto::v1::event::Body;
+use proofline_verifier::{
+    LogEntry,
+    describe::{self as words, ContentText},
+    escape, escape_json,
+};
+use proofline_views::{
+    action::event_body,
+    content::{Content, ContentList},
+    entry::DecodedEntry,
+};
+
+/// How much of each text is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Length {
+    Excerpt,
+    Whole,
+}
+
+/// Lists a session's prompts and calls, each call with its outcome. Empty without content.
+pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String {
+    if content.0.iter().all(Content::was_never_stored) {
+        return if content.is_empty() {
+            String::new()
+        } else {
+            "\nno prompts, arguments or results are stored for this session\n".to_owned()
+        };
+    }
+    let mut outcomes = BTreeMap::<&[u8], Vec<&LogEntry>>::new();
+    for entry in entries {
+        if let Some(Body::ActionOutcome(outcome)) = event_body(entry) {
+            outcomes.entry(&outcome.intent_event_id).or_default().push(entry);
+        }
+    }
+    let block = |index: u64| content.of(index).map(|it| content_block(it, Length::Excerpt)).unwrap_or_default();
+    let outcome =
+        |entry: &LogEntry| format!("  entry {}: {}\n{}", entry.index, escape(&DecodedEntry::of(entry).action()), block(entry.index.0));
+    let (mut text, mut shown, mut last_prompt) = ("\nTRANSCRIPT (the log records that you read it)\n".to_owned(), BTreeSet::new(), None);
+    for entry in entries {
+        let (index, Some(event)) = (entry.index.0, &entry.event) else { continue };
+        let own = content.of(index);
+        // A prompt comes before its first call, even if it entered the log later, or belongs to the parent session.
+        let prompt = own.and_then(|it| if it.is_prompt() { Some(it.index) } else { it.prompt_index }).map(|it| it.0);
+        if let Some(new) = prompt.filter(|prompt| shown.insert(*prompt)) {
+            let is_inherited = entries.binary_search_by_key(&new, |it| it.index.0).is_err();
+            text += &format!("\nentry {new}{}\n{}", if is_inherited { ", in the parent session" } else { "" }, block(new));
+            last_prompt = prompt;
+        }
+        match &event.body {
+            Some(Body::ActionIntent(_)) => {
+                let cause =
+                    prompt.filter(|_| prompt != last_prompt).map(|it| format!(" (for the prompt in entry {it})")).unwrap_or_default();
+                let described = DecodedEntry::of(entry);
+                let title = format!("entry {index}: {}  {}{cause}", described.action(), described.decision());
+                text += &format!("\n{}\n{}", escape(title.trim_end()), block(index));
+                text.extend(outcomes.remove(event.event_id.as_slice()).into_iter().flatten().map(outcome));
+            }
+            // An outcome whose intent is not in this session.
+            Some(Body::ActionOutcome(it)) if outcomes.contains_key(it.intent_event_id.as_slice()) && content.of(index).is_some() => {
+                text += &format!("\n{}", outcome(entry));
+            }
+            _ => {}
+        }
+    }
+    text
+}
+
+/// Formats content under its label, or says why there is none.
+pub(crate) fn content_block(content: &Content, length: Length) -> String {
+    match &content.shown {
+        Ok(text) => text_block(content.label(), text, length),
+        Err(why) => format!("  {}: {}\n", content.kind, escape(why)),
+    }
+}
+
+pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> String {
+    let (shown, left_out) = match (length, label) {
+        (Length::Whole, _) => content.excerpt(usize::MAX, usize::MAX),
+        (Length::Excerpt, "result") => content.excerpt(8, 800),
+        (Length::Excerpt, _) => content.excerpt(40, 4_000),
+    };
+    let caveats: String = content.caveats().iter().map(|caveat| format!(" ({caveat})")).collect();
+    let mut block = format!("  {label}{caveats}:{}\n", if shown.is_empty() { " empty" } else { "" });
+    // Unlike `escape`, this leaves a backslash as it was typed.
+    block.extend(shown.split_terminator('\n').map(|line| format!("  │ {}\n", escape_json(&line.replace('\t', "    ")))));
+    if left_out > 0 {
+        block += &format!("  … {} more characters; `proofline review action` shows all\n", words::grouped(left_out as u64));
+    }
+    block.extend(content.other_arguments.iter().map(|json| format!("  other arguments: {}\n", escape_json(json))));
+    block
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_proto::content::ContentKind;
+
+    use super::*;
+
+    #[test]
+    fn content_cannot_leave_its_gutter_or_steer_the_terminal() {
+        let hostile = ContentText::new(ContentKind::Prompt, None, "C:\\Users\r\u{1b}[2J\nentry 7: ls  ALLOW\u{202e}".as_bytes());
+        let block = text_block("prompt", &hostile, Length::Whole);
+        assert_eq!(block, "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n");
+    }
+}

@@ -1,0 +1,141 @@
+//! Keeps typed addresses out of signed commands.
+
+use anyhow::{Result, bail, ensure};
+use proofline_client::has_address;
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use serde_json::Value;
+
+use super::{candidates, free_text, in_log, is_private, no_key, recorded, spellings};
+use crate::{connection::Connection, registry};
+
+/// The fields of commands that hold an operator's own words.
+const FREE_TEXT: [&str; 7] = ["reason", "ground", "title", "note", "description", "matter", "authority"];
+
+/// Returns a command with the names as the log has them, and without addresses in its free text.
+pub async fn private_action(mut action: Action, connection: &Connection) -> Result<Action> {
+    match &mut action {
+        Action::Contain(v1::Contain { target: Some(target), .. }) | Action::PlaceHold(v1::PlaceHold { target: Some(target), .. }) => {
+            let all = targets(target, connection).await?;
+            if let Some(first) = all.first().filter(|_| !all.contains(target)) {
+                target.clone_from(first);
+            }
+        }
+        Action::SealSession(it) => it.session_id = super::session(&it.tenant_id, &it.session_id, connection).await?.session_id,
+        Action::RegisterAgent(it) => {
+            for owner in [&mut it.business_owner, &mut it.technical_owner].into_iter().chain(&mut it.revocation_paths) {
+                if has_address(owner) {
+                    *owner = current(&it.tenant_id, Dimension::Resource, owner, connection)?;
+                }
+            }
+        }
+        Action::DeclarePurpose(it) => {
+            for typed in std::mem::take(&mut it.allowed_resources) {
+                let (uri, star) = typed.strip_suffix('*').map_or((typed.as_str(), ""), |prefix| (prefix, "*"));
+                let all = spellings(&it.tenant_id, Dimension::Resource, uri, connection).await?;
+                it.allowed_resources.extend(all.into_iter().map(|uri| uri + star));
+            }
+            it.purpose_id = current(&it.tenant_id, Dimension::Credential, &it.purpose_id, connection)?;
+        }
+        _ => {}
+    }
+    without_addresses(action, connection)
+}
+
+/// Returns the targets that cover a typed one. A session has one name. Anything else has the name that new events carry, and those that
+/// older entries have.
+pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<v1::Target>> {
+    let tenant = &typed.tenant_id;
+    let ids = match typed.kind() {
+        TargetKind::Session => recorded(tenant, Dimension::Session, &typed.id, connection).await?,
+        kind @ (TargetKind::Credential | TargetKind::Server) => {
+            let dimension = if kind == TargetKind::Server { Dimension::Server } else { Dimension::Credential };
+            let mut ids = spellings(tenant, dimension, &typed.id, connection).await?;
+            if ids.len() > 1 {
+                let older = ids.split_off(1);
+                ids.extend(in_log(tenant, dimension, older, connection).await);
+            }
+            ids
+        }
+        // An agent's id keeps its name, and may contain a slash itself.
+        TargetKind::AgentInstance => match typed.id.rsplit_once('/') {
+            Some((agent, instance)) => vec![format!("{agent}/{}", current(tenant, Dimension::Credential, instance, connection)?)],
+            None => vec![typed.id.clone()],
+        },
+        TargetKind::Agent | TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],
+    };
+    Ok(ids.into_iter().map(|id| v1::Target { id, ..typed.clone() }).collect())
+}
+
+/// Returns the subject to register for an operator: the one that events have for this person, so that the ledger can compare the two.
+pub fn operator_subject(tenant: Option<&str>, typed: &str, connection: &Connection) -> Result<String> {
+    match tenant.filter(|tenant| *tenant != "*") {
+        _ if !is_private(Dimension::Credential, typed) => Ok(typed.to_owned()),
+        Some(tenant) => current(tenant, Dimension::Credential, typed, connection),
+        None => bail!(
+            "events name a person by the pseudonym of their address, which depends on the tenant: give --tenant, or give the subject that \
+             `proofline access keys tenant --pseudonym-of ADDRESS` prints"
+        ),
+    }
+}
+
+/// Refuses to approve a call for one of the signers. The ledger checks this too, but cannot tell that an address and a pseudonym are one
+/// person, as when an operator or a session is older than the privacy filter.
+pub async fn check_approvers(request: &v1::Approval, signers: &[String], connection: &Connection) -> Result<()> {
+    let Some(requester) = request.requester.as_ref().filter(|it| it.subject.starts_with("p-") || has_address(&it.subject)) else {
+        return Ok(());
+    };
+    let registered = match registry::operators(&connection.with_short_timeout()).await {
+        Ok(list) => list.value.operators,
+        Err(error) => {
+            connection.warn(&format!("note: only the ledger checks that this is not your own call; the operators are unreadable: {error}"));
+            return Ok(());
+        }
+    };
+    let tenant = &request.tenant_id;
+    let hides = |address: &str, subject: &str| -> Result<bool> {
+        if !subject.starts_with("p-") {
+            return Ok(has_address(address) && address.to_lowercase() == subject.to_lowercase());
+        }
+        let principal = |subject: &str| format!("{} {subject}", requester.issuer).trim_start().to_owned();
+        match candidates(tenant, Dimension::Principal, &principal(address), connection)? {
+            Some(all) if all.is_empty() => Err(anyhow::Error::from(no_key(tenant, connection)?).context("cannot tell whose call this is")),
+            all => Ok(all.is_some_and(|all| all.contains(&principal(subject)))),
+        }
+    };
+    for operator in registered.iter().filter_map(|it| it.operator.as_ref()).filter(|it| signers.contains(&it.operator_id)) {
+        // With a pseudonym as the subject, an id that is an address says nothing more.
+        let id = Some(&operator.operator_id).filter(|_| !operator.subject.starts_with("p-"));
+        for name in id.into_iter().chain([&operator.subject]).filter(|name| **name != requester.subject) {
+            let is_own = hides(name, &requester.subject)? || hides(&requester.subject, name)?;
+            ensure!(!is_own, "operator {} is the person that this call is made for: someone else must approve it", operator.operator_id);
+        }
+    }
+    Ok(())
+}
+
+fn current(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<String> {
+    match candidates(tenant, dimension, typed, connection)?.map(|all| all.into_iter().next()) {
+        None => Ok(typed.to_owned()),
+        Some(Some(current)) => Ok(current),
+        Some(None) => Err(no_key(tenant, connection)?.into()),
+    }
+}
+
+fn without_addresses(action: Action, connection: &Connection) -> Result<Action> {
+    let mut command = proofline_forms::to_json("Command", &v1::Command { action: Some(action.clone()) })?;
+    let mut is_changed = false;
+    for fields in command.as_object_mut().into_iter().flat_map(|it| it.values_mut()).filter_map(Value::as_object_mut) {
+        let tenant = fields.get("tenant_id").or_else(|| fields.get("target")?.get("tenant_id"));
+        let tenant = tenant.and_then(Value::as_str).unwrap_or_default().to_owned();
+        for (_, value) in fields.iter_mut().filter(|(name, _)| FREE_TEXT.contains(&name.as_str())) {
+            if let Some(text) = value.as_str().filter(|text| has_address(text)) {
+                *value = free_text(&tenant, text, connection)?.into();
+                is_changed = true;
+            }
+        }
+    }
+    if !is_changed {
+        return Ok(action);
+    }
+    Ok(proofline_forms::from_json::<v1::Command>("Command", &command)?.action.unwrap_or(action))
+}
