@@ -3,6 +3,7 @@
 mod batches;
 mod compare;
 mod conditions;
+mod content;
 mod etcd;
 mod events;
 mod growing;
@@ -134,6 +135,8 @@ enum Command {
         #[arg(long, default_value_t = 10)]
         seconds: u64,
     },
+    /// Measure verdicts with and without stored content, a sustained load of payloads, and `session show`
+    Content(content::ContentBench),
     /// Measure the latency that the hook of a coding agent adds to a call
     Hooks {
         /// Directory for the databases
@@ -217,6 +220,7 @@ async fn main() -> Result<()> {
             questions::measure(&BenchOptions::new(data, Duration::from_secs(5))?, world).await?.print();
             Ok(())
         }
+        Command::Content(bench) => bench.run().await,
         Command::Varied(load) => load.run().await,
         Command::Upkeep { entries, data } => upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await,
         Command::Relay { data, seconds } => {

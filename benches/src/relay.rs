@@ -131,34 +131,46 @@ fn event(caller: usize, event_id: Vec<u8>, body: Body) -> Bytes {
 }
 
 async fn ask_relay(address: SocketAddr, token: String, caller: usize, span: MeasurementWindow) -> Result<LatencySamples> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let driving = tokio::spawn(connection);
+    let mut connection = RelayConnection::open(address, &token).await?;
     let mut tally = LatencySamples::new();
     for number in 0_u64.. {
         let id = format!("{caller}-{number}");
         let question = json!({ "id": id, "session": format!("relayed-{caller}"), "tool": "search", "timeout_ms": 30_000 });
         let asked = Instant::now();
-        let answer = post(&mut sender, &token, "/v1/ask", &question).await?;
+        let answer = connection.post("/v1/ask", &question).await?;
         ensure!(answer.get("go") == Some(&Value::Bool(true)), "a question was not allowed: {answer}");
         if counted(&mut tally, asked, span).is_none() {
             break;
         }
         // As at the ledger itself, the next question comes when the log has the outcome.
-        post(&mut sender, &token, &format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": "succeeded" })).await?;
+        connection.post(&format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": "succeeded" })).await?;
     }
-    driving.abort();
     Ok(tally)
 }
 
-async fn post(sender: &mut SendRequest<Full<Bytes>>, token: &str, path: &str, body: &Value) -> Result<Value> {
-    let request = Request::post(path).header(header::HOST, "localhost").header(header::AUTHORIZATION, format!("Bearer {token}"));
-    let answer = sender.send_request(request.body(Full::new(body.to_string().into()))?).await?;
-    let status = answer.status();
-    let said = answer.into_body().collect().await?.to_bytes();
-    ensure!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&said));
-    serde_json::from_slice(&said).context("no JSON")
+/// An HTTP connection to a relay, which closes on drop.
+pub(crate) struct RelayConnection {
+    sender: SendRequest<Full<Bytes>>,
+    authorization: String,
+}
+
+impl RelayConnection {
+    pub(crate) async fn open(address: SocketAddr, token: &str) -> Result<Self> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(Self { sender, authorization: format!("Bearer {token}") })
+    }
+
+    pub(crate) async fn post(&mut self, path: &str, body: &Value) -> Result<Value> {
+        let request = Request::post(path).header(header::HOST, "localhost").header(header::AUTHORIZATION, &self.authorization);
+        let answer = self.sender.send_request(request.body(Full::new(body.to_string().into()))?).await?;
+        let status = answer.status();
+        let said = answer.into_body().collect().await?.to_bytes();
+        ensure!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&said));
+        serde_json::from_slice(&said).context("no JSON")
+    }
 }
 
 impl RelayResults {

@@ -47,7 +47,11 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let relay = match PlannedRelay::reopen(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
         Some(relay) => relay,
         None => {
-            let settings = RelaySettings { prefers_default_address: true, lines: "tools = [\"claude-code\"]", ..Default::default() };
+            let settings = RelaySettings {
+                prefers_default_address: true,
+                lines: "tools = [\"claude-code\"]\ncontent = \"all\"",
+                ..Default::default()
+            };
             PlannedRelay::add(&plan, settings).await?
         }
     };

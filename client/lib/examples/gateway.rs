@@ -1,12 +1,13 @@
 //! A gateway that requests a verdict from the ledger before each tool call. A call that is not allowed does not run. An allowed call runs
-//! once, and its outcome is logged.
+//! once, and its outcome is logged. Arguments and results become erasable payloads.
 //!
 //! `cargo run --example gateway -- PROFILE COLLECTOR KEY TENANT` proposes one call of `echo`.
 
 use std::{env, error::Error, fmt, path::Path, sync::Arc, time::Duration};
 
 use proofline_client::{
-    Client, LaneName, LaneSigner, Permit, Profile, Proposal, ProposalResult, ProposeError, Proposer, RetryPolicy, read_key,
+    Client, ContentLimits, ContentPolicy, ContentQueue, LaneName, LaneSigner, Permit, Privacy, Profile, Proposal, ProposalResult,
+    ProposeError, Proposer, RetryPolicy, read_key,
 };
 use proofline_proto::v1::{self, event::Body};
 
@@ -17,6 +18,8 @@ const LANES: usize = 8;
 #[derive(Clone, Debug)]
 pub struct Gateway {
     proposer: Proposer,
+    policy: ContentPolicy,
+    content: ContentQueue,
     tenant: String,
 }
 
@@ -45,7 +48,7 @@ pub enum NotRun {
 }
 
 impl Gateway {
-    /// Acquires the collector's lanes whose journals in `journals` are not in use.
+    /// Opens the collector's lanes and its content queue in `journals`, which belongs to one process.
     ///
     /// # Errors
     /// When a file cannot be used, or no lane is free.
@@ -53,27 +56,36 @@ impl Gateway {
         let profile = Profile::load(profile)?;
         let name = LaneName { origin: profile.origin.clone(), collector_id: collector.to_owned(), lane: 0 };
         let client = Client::connect(&profile, RetryPolicy::default())?;
-        let proposer = Proposer::open(&client, &LaneSigner::new(name, Arc::new(read_key(key)?)), journals, LANES)?;
-        Ok(Self { proposer, tenant: tenant.to_owned() })
+        let content = ContentQueue::open(&client, collector, &journals.join("content"), ContentLimits::default())?;
+        let signer = LaneSigner::new(name, Arc::new(read_key(key)?));
+        let proposer = Proposer::open_with(&client, &signer, journals, LANES, |lane| lane.with_content(content.clone()))?;
+        Ok(Self { proposer, policy: ContentPolicy::new(Privacy::new(&client, journals)), content, tenant: tenant.to_owned() })
     }
 
     /// Runs a call if the ledger allows it, and reports its outcome. Waits for an approval if one is required.
     ///
     /// # Errors
     /// [`NotRun`]. The inner result is that of the tool.
-    pub async fn guarded<T, E: fmt::Display>(
+    pub async fn guarded<T: fmt::Display, E: fmt::Display>(
         &self,
         call: &Call,
         approval_timeout: Duration,
         run: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>, NotRun> {
         let proposal = self.proposal(call).map_err(NotRun::NoVerdict)?.waiting_for_approval(approval_timeout);
-        let permit = match self.proposer.propose(&proposal).await.map_err(NotRun::NoVerdict)? {
+        let mut permit = match self.proposer.propose(&proposal).await.map_err(NotRun::NoVerdict)? {
             ProposalResult::Allowed(permit) => permit,
             other => return Err(NotRun::Refused(Box::new(other))),
         };
         let result = run.await;
-        let status = if result.is_ok() { v1::OutcomeStatus::Succeeded } else { v1::OutcomeStatus::Failed };
+        let (status, text) = match &result {
+            Ok(value) => (v1::OutcomeStatus::Succeeded, value.to_string()),
+            Err(error) => (v1::OutcomeStatus::Failed, error.to_string()),
+        };
+        match self.policy.result(&text.into()) {
+            Ok(content) => permit = permit.with_payload(self.content.push(&call.agent, content)),
+            Err(error) => eprintln!("the result is not stored: {error}"),
+        }
         let reported = permit.report(v1::ActionOutcome { status: status.into(), ..Default::default() }).await;
         if let Err(error) = reported {
             eprintln!("the outcome is not in the log yet, and will be retried: {error}");
@@ -81,12 +93,13 @@ impl Gateway {
         Ok(result)
     }
 
-    /// Waits until the log has every outcome.
+    /// Waits until the ledger has every outcome and all content.
     ///
     /// # Errors
     /// When some outcomes are not logged in time: the next gateway that opens these journals retries them.
     pub async fn close(self) -> Result<(), Box<dyn Error>> {
-        Ok(self.proposer.close().await?)
+        self.proposer.close().await?;
+        Ok(tokio::time::timeout(Duration::from_secs(10), self.content.flush()).await?)
     }
 
     fn proposal(&self, call: &Call) -> Result<Proposal, ProposeError> {

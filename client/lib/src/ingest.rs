@@ -3,6 +3,7 @@
 pub(crate) mod append_error;
 pub(crate) mod approval;
 pub(crate) mod collector;
+pub(crate) mod content;
 pub(crate) mod journal;
 pub(crate) mod lane;
 pub(crate) mod lane_events;
@@ -13,7 +14,10 @@ pub(crate) mod source;
 pub(crate) mod truncation;
 
 pub use append_error::AppendError;
-pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant};
+pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant, outcome_event};
+pub use content::{Content, ContentError, ContentLimits, ContentPolicy, ContentQueue, ContentStats, QueueMark, RESULT_BYTES_MAX};
+#[doc(hidden)]
+pub use content::{RecordId, SealedStore, SealingKey};
 pub use journal::{JournalError, SourceOffset};
 pub use lane::{
     BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError, LaneName, LaneSigner, Sequence,
@@ -24,7 +28,7 @@ pub use payload::{
     ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead, PayloadReader, PayloadState, PayloadUpload,
     commit_to,
 };
-pub use proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError};
+pub use proposal::{ArgumentStorage, Proposal, ProposalDecision, ProposalResult, ProposeError};
 pub use proposer::{Permit, Proposer};
 pub use source::{SourceEvent, SourceKey};
 pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};

@@ -9,6 +9,7 @@
 //! - To connect: [`Profile::load`], then [`Client::connect`]. [`Client::call`] retries across nodes until one responds.
 //! - To append: [`Collector`], with a durable journal. [`VolatileLane`] signs without one, for load generators.
 //! - To authorize an action before it runs: [`Proposer`]. `examples/gateway.rs` is a gateway in a hundred lines.
+//! - To store prompts, arguments and results as erasable payloads: [`ContentPolicy`] and [`ContentQueue`].
 //! - To govern: [`sign_command`], [`Signatory::sign`] and [`Client::submit`]; [`Client::prove_command`] proves that what was
 //!   acknowledged is in the log; [`Client::change_membership`].
 //! - To query: [`Client::trace`] verifies a lineage result as it streams in, and [`Client::export_evidence`] writes it to a file.

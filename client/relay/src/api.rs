@@ -1,6 +1,6 @@
 //! The HTTP routes, their handlers, and the `Host` and `RequestOrigin` checks in front of them.
 
-use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
@@ -12,7 +12,6 @@ use axum::{
 };
 use futures::{Stream, StreamExt as _, stream};
 use proofline_proto::v1;
-use prost::Message as _;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -20,15 +19,14 @@ use crate::{
     Relay,
     caller::{Caller, RequestOrigin},
     containment::watch,
-    event::{fingerprint, now_s, prepare_event, request_id},
     hooks, mcp,
     metrics::OPEN_METRICS,
     otlp,
+    recording::Acknowledgement,
     report_body::{BODY_BYTES_MAX, ReportBody},
-    request::{self, AuthorizationRequest, EventReport, OutcomeReport, read},
-    response::{ApiError, Durability, ErrorCode, response as answer},
+    request::{AuthorizationRequest, EventReport, OutcomeReport, read},
+    response::{ApiError, ErrorCode, response as answer},
     serve::AllowedHosts,
-    store::WriteOp,
     tenant::Tenant,
 };
 
@@ -209,7 +207,8 @@ async fn record(
         if !(1..=EVENTS_MAX).contains(&events.len()) {
             return Err(ApiError::invalid("events", format!("1 to {EVENTS_MAX}")));
         }
-        let (ids, stored) = tenant.record_events(&events, &caller, wait == 1).await?;
+        let acknowledgement = if wait == 1 { Acknowledgement::InLog } else { Acknowledgement::ContentOnDisk };
+        let (ids, stored) = tenant.record_events(&events, &caller, acknowledgement).await?;
         Ok(answer(stored.status(), &json!({ "ids": ids })))
     };
     recording.await.unwrap_or_else(ApiError::into_http_response)
@@ -221,73 +220,6 @@ fn lines(body: &[u8]) -> Result<Vec<EventReport>, ApiError> {
         read(line).map_err(|problem| ApiError { message: format!("line {}: {}", number + 1, problem.message), ..problem })
     };
     lines.map(read_line).collect()
-}
-
-impl Tenant {
-    /// Records events atomically. Idempotent: an event with a known id is not recorded again.
-    pub(crate) async fn record_events(
-        &self,
-        events: &[EventReport],
-        caller: &Caller,
-        wait: bool,
-    ) -> Result<(Vec<String>, Durability), ApiError> {
-        let (mut ids, mut new, mut writes, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
-        let mut of_request = HashMap::new();
-        for (position, report) in events.iter().enumerate() {
-            let at = |problem: ApiError| ApiError { message: format!("event {position}: {}", problem.message), ..problem };
-            let id = request::id(report.id.as_deref()).map_err(at)?;
-            let (event, prepared) = prepare_event(report, &id, caller, &self.config).map_err(at)?;
-            self.check_payload_quota(&event).map_err(at)?;
-            let (key, fingerprint) = (format!("event:{}", request_id(caller, &id)), fingerprint(&event).to_vec());
-            let known = match of_request.insert(key.clone(), fingerprint.clone()) {
-                None if report.id.is_some() => self.store.idempotency_record(&key)?,
-                earlier => earlier,
-            };
-            match known {
-                Some(known) if known == fingerprint => {}
-                Some(_) => return Err(at(ApiError::reused(&id))),
-                None => {
-                    let row = prepared.encode_to_vec();
-                    bytes += row.len();
-                    // A retry may overtake its first attempt, so the writer looks at the id again.
-                    writes.push(if report.id.is_some() {
-                        WriteOp::EventOnce { event: row, key, fingerprint, at_s: now_s() }
-                    } else {
-                        WriteOp::Event(row)
-                    });
-                    new.push(event);
-                }
-            }
-            ids.push(id);
-        }
-        if !new.is_empty() {
-            self.check_intake(bytes)?;
-            self.store.write(writes).await?;
-            self.note_queued(&new);
-        }
-        let newest = *self.store.newest().borrow();
-        if !wait || !self.progress.wait_for_position(newest).await {
-            return Ok((ids, Durability::OnDisk));
-        }
-        for (position, id) in ids.iter().enumerate() {
-            if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
-                return Err(ApiError { message: format!("event {position}: {}", problem.message), ..problem });
-            }
-        }
-        Ok((ids, Durability::InLog))
-    }
-
-    /// The ledger would never take an event whose payloads exceed the quota of a whole hour.
-    fn check_payload_quota(&self, event: &v1::Event) -> Result<(), ApiError> {
-        let bytes: u64 = event.payloads.iter().map(|payload| payload.size_bytes).sum();
-        match self.progress.payload_quota() {
-            Some(quota) if bytes > quota => Err(ApiError::too_large(
-                "payloads",
-                format!("the payloads have {bytes} bytes, and the collector's quota is {quota} an hour"),
-            )),
-            _ => Ok(()),
-        }
-    }
 }
 
 async fn sign_in(State(relay): RelayState, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap, body: Bytes) -> Response<Body> {

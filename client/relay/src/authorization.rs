@@ -14,8 +14,8 @@ use std::{
 };
 
 use proofline_client::{
-    AppendError, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, Reason, exceeded_limit,
-    truncate_event,
+    AppendError, ArgumentStorage, CallError, Content, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError,
+    Reason, exceeded_limit, has_address, outcome_event, truncate_event,
 };
 use proofline_proto::{
     clock,
@@ -31,6 +31,7 @@ use self::idempotency::IdempotencyRecord;
 pub(crate) use self::idempotency::stored_outcome;
 use crate::{
     caller::Caller,
+    content::UnclaimedSweep,
     event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_id},
     fault::Fault,
     open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
@@ -58,24 +59,53 @@ impl Tenant {
         credential: Option<v1::Credential>,
     ) -> Result<AuthorizationResponse, ApiError> {
         let (id, within) = (request::id(request.id.as_deref())?, request.timeout()?);
-        let PreparedIntent { event, arguments } = prepare_intent(&request, &id, caller, credential, &self.config, &self.tools)?;
-        let (key, fingerprint) = (request_id(caller, &id), fingerprint(&event));
-        let open = match self.find_request(&key, Some(fingerprint))? {
-            RequestLookup::Completed(remembered) => return Ok(remembered.answer),
-            RequestLookup::Open(open) => open,
-            RequestLookup::NotFound => self.open_request(&key, fingerprint, RequestState::Undecided),
-        };
+        let PreparedIntent { mut event, arguments } = prepare_intent(&request, &id, caller, credential, &self.config, &self.tools)?;
+        let (key, fingerprint, until) = (request_id(caller, &id), fingerprint(&event), Instant::now() + within);
+        let arguments = self.filter_intent(&mut event, arguments.as_deref(), request.action_key.as_deref())?;
+        let known = self.find_request(&key)?;
+        // After a crash, the fingerprint may be that of the intent as the lane's journal has it.
+        if known.fingerprint().is_some_and(|known| known != fingerprint)
+            && known.fingerprint() != Some(self.signed_fingerprint(&event).await?)
+        {
+            return Err(ApiError::reused(&id));
+        }
+        let fingerprint = known.fingerprint().unwrap_or(fingerprint);
+        if let RequestLookup::Completed(remembered) = known {
+            return Ok(remembered.answer);
+        }
+        let prompt = self.prompt_of(&request, caller).await?;
+        if let Some(session) = &mut event.session {
+            session.parent_event_id = prompt;
+        }
+        let open = if let RequestLookup::Open(open) = known { open } else { self.open_request(&key, fingerprint, RequestState::Undecided) };
         if open.fingerprint != fingerprint {
             return Err(ApiError::reused(&id));
         }
-        let pending =
-            PendingRequest { id, key, fingerprint, event, arguments, call: Some((request.server, request.tool, request.arguments)) };
-        self.resolve(open, Some(pending), Instant::now() + within, Duration::ZERO).await
+        let call = Some((request.server, request.tool, request.arguments));
+        let pending = PendingRequest { id, key, fingerprint, caller: caller.name().to_owned(), event, arguments, call };
+        self.resolve(open, Some(pending), until, Duration::ZERO).await
+    }
+
+    /// Filters an intent that the tool map has read from the unredacted call, keys its digest, and returns the redacted arguments.
+    fn filter_intent(&self, event: &mut v1::Event, exact: Option<&str>, action_key: Option<&str>) -> Result<Option<Content>, Fault> {
+        let legacy = self.legacy_approvals.covers(event, action_key).then(|| event.body.clone());
+        self.content.privacy.filter(event)?;
+        let arguments = exact.map(|exact| self.content.policy.bind_arguments(event, exact)).transpose()?;
+        if let Some(body) = legacy {
+            event.body = body;
+        }
+        Ok(arguments)
+    }
+
+    async fn signed_fingerprint(&self, event: &v1::Event) -> Result<[u8; 32], Fault> {
+        let mut signed = event.clone();
+        self.content.privacy.filter_names(&self.collector_id, &mut signed).await?;
+        Ok(fingerprint(&signed))
     }
 
     /// Returns the response to an earlier request, and waits for its approval if it needs one.
     pub(crate) async fn wait(self: &Arc<Self>, id: &str, caller: &Caller, wait: Duration) -> Result<AuthorizationResponse, ApiError> {
-        let open = match self.find_request(&request_id(caller, id), None)? {
+        let open = match self.find_request(&request_id(caller, id))? {
             RequestLookup::Completed(remembered) => return Ok(remembered.answer),
             RequestLookup::Open(open) => open,
             RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
@@ -103,7 +133,12 @@ impl Tenant {
                     if !tenant.is_approval_resolved(waits.index, wait).await {
                         return Ok(answer.clone());
                     }
-                    waits.pending(answer, open.fingerprint)?
+                    let stored = waits.pending(answer, open.fingerprint)?;
+                    // The tool map may have changed since, and the approval is for the stored intent.
+                    match pending {
+                        Some(retry) if retry.event.body == stored.event.body => retry,
+                        _ => stored,
+                    }
                 }
                 RequestState::Undecided => pending.ok_or_else(|| ApiError::unreachable("the authorization request has no verdict yet"))?,
             };
@@ -194,13 +229,9 @@ impl Tenant {
     }
 
     fn proposal(&self, pending: &PendingRequest, within: Duration) -> Result<Proposal, ApiError> {
-        let refused = |error: ProposeError| ApiError::invalid("tool", error.to_string());
-        let proposal = Proposal::new(pending.event.clone()).map_err(refused)?.within(within);
-        let proposal = proposal.reported_elsewhere(Duration::from_secs(self.config.outcome_within_s));
-        match &pending.arguments {
-            Some(text) => proposal.with_arguments(text).map_err(refused),
-            None => Ok(proposal),
-        }
+        let proposal = Proposal::new(pending.event.clone()).map_err(|error| ApiError::invalid("tool", error.to_string()))?;
+        let proposal = proposal.filtered(pending.arguments.clone()).stored_for(&pending.caller, self.content.argument_storage());
+        Ok(proposal.within(within).reported_elsewhere(Duration::from_secs(self.config.outcome_within_s)))
     }
 
     fn run(&self, authorization: Authorization, call: Option<(String, String, Value)>) -> Box<RunningCall> {
@@ -217,13 +248,18 @@ impl Tenant {
             let cause = self.progress.fault().map_or_else(String::new, |fault| format!(" ({fault})"));
             return Err(ApiError::unreachable(format!("no verdict in time: do not run the call{cause}")));
         }
-        if !self.containments.rules_out(&pending.event) {
+        // Containments name such a session by its pseudonym, which only the ledger can confirm.
+        let is_renamed = pending.event.session.as_ref().is_some_and(|it| has_address(&it.session_id) || has_address(&it.parent_session_id));
+        if is_renamed || !self.containments.rules_out(&pending.event) {
             return Err(ApiError::unreachable(
                 "no verdict in time, and the relay cannot rule out that the session is contained: do not run the call",
             ));
         }
         self.check_intake(2 * pending.event.encoded_len())?;
-        let intent = follow_up_event(&pending.event, |_| pending.event.body.clone());
+        let mut intent = follow_up_event(&pending.event, |_| pending.event.body.clone());
+        if let (Some(arguments), ArgumentStorage::Always) = (pending.arguments, self.content.argument_storage()) {
+            self.content.queue.attach(&pending.caller, &mut intent, arguments);
+        }
         let decision = follow_up_event(&pending.event, |_| {
             Some(Body::PolicyDecision(v1::PolicyDecision {
                 engine: "proofline-relay".to_owned(),
@@ -282,7 +318,7 @@ impl Tenant {
     ) -> Result<Durability, ApiError> {
         let key = request_id(caller, id);
         let digest = idempotency::digest(&report);
-        let open = match self.find_request(&key, None)? {
+        let open = match self.find_request(&key)? {
             RequestLookup::Open(open) => open,
             RequestLookup::Completed(remembered) => return remembered.check_repeated_outcome(&digest).map(|()| Durability::OnDisk),
             RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
@@ -295,13 +331,15 @@ impl Tenant {
             }
             return Err(ApiError::new(ErrorCode::NotAllowed, "the call was not allowed, so it cannot have an outcome"));
         };
-        let (answer, outcome) = (answer.clone(), self.outcome(&report, run.call.as_ref()));
+        let (answer, outcome) = (answer.clone(), self.outcome(&report, run.call.as_ref())?);
+        let result = self.content.push_result(caller.name(), report.result.as_ref())?;
         let record = IdempotencyRecord {
             outcome: Some((digest, outcome.encode_to_vec())),
+            result: result.as_ref().map(v1::Commitment::encode_to_vec),
             ..IdempotencyRecord::new(open.fingerprint, answer.clone())
         };
         if let Authorization::FailOpen(intent) = &run.authorization {
-            let happened = follow_up_event(intent, |id| Some(Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id, ..outcome })));
+            let happened = outcome_event((**intent).clone(), outcome, result.into_iter().collect());
             self.enqueue(&[happened], vec![record.write(key.clone())]).await?;
             *stage = RequestState::Completed(answer);
             self.close_request(&key);
@@ -312,6 +350,7 @@ impl Tenant {
         if let RequestState::Running(_, run) = std::mem::replace(&mut *stage, RequestState::Completed(answer))
             && let Authorization::Permit(permit) = run.authorization
         {
+            let permit = result.into_iter().fold(permit, Permit::with_payload);
             // After a failure the lane keeps retrying.
             if !wait {
                 permit.report_in_background(outcome);
@@ -322,7 +361,7 @@ impl Tenant {
         Ok(Durability::OnDisk)
     }
 
-    fn outcome(&self, report: &OutcomeReport, call: Option<&(String, String, Value)>) -> v1::ActionOutcome {
+    fn outcome(&self, report: &OutcomeReport, call: Option<&(String, String, Value)>) -> Result<v1::ActionOutcome, Fault> {
         let status = v1::OutcomeStatus::from(report.status);
         let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|(server, tool, arguments)| {
             let issuer = Pseudonyms::AsGiven;
@@ -340,36 +379,41 @@ impl Tenant {
             amount_minor: report.amount_minor.max(shown.amount_minor),
             ..Default::default()
         };
-        // Truncated before it is stored. The lane does so again if session and attribution take it over the limit.
-        let event = v1::Event { body: Some(Body::ActionOutcome(outcome.clone())), ..Default::default() };
-        if !report.is_cut && exceeded_limit(&event).is_none() {
-            return outcome;
+        // Filtered and truncated before it is stored. The lane truncates it again if session and attribution take it over the limit.
+        let mut event = v1::Event { tenant_id: self.id.clone(), body: Some(Body::ActionOutcome(outcome)), ..Default::default() };
+        self.content.privacy.filter(&mut event)?;
+        if report.is_cut || exceeded_limit(&event).is_some() {
+            tracing::warn!(tenant = self.id, "an outcome is too large, and is recorded truncated");
+            self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
+            event = truncate_event(event);
         }
-        tracing::warn!(tenant = self.id, "an outcome is too large, and is recorded truncated");
-        self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
-        if let Some(Body::ActionOutcome(truncated)) = truncate_event(event).body { truncated } else { outcome }
+        match event.body {
+            Some(Body::ActionOutcome(outcome)) => Ok(outcome),
+            _ => Ok(v1::ActionOutcome { status: status.into(), ..Default::default() }),
+        }
     }
 
     /// Resumes the calls that had been allowed when the relay stopped.
     pub(crate) fn resume(self: &Arc<Self>, left: Vec<(v1::Event, Permit)>) -> anyhow::Result<()> {
         for (event, permit) in left {
-            if let Some(outcome) = stored_outcome(&self.store, &event)? {
-                permit.report_in_background(outcome);
+            if let Some((outcome, result)) = stored_outcome(&self.store, &event)? {
+                result.into_iter().fold(permit, Permit::with_payload).report_in_background(outcome);
                 continue;
             }
             let key = event.correlation.as_ref().map_or_else(String::new, |it| it.request_id.clone());
             let remembered = IdempotencyRecord::read(&self.store, &key)?;
             let id = key.split_once('/').map_or("", |(_, id)| id);
+            let fingerprint = remembered.as_ref().map_or_else(|| fingerprint(&event), |it| it.fingerprint);
             let answer = remembered.map_or_else(|| messages::allowed(id, permit.decided()), |it| it.answer);
             let run = self.run(Authorization::Permit(permit), None);
-            self.open_request(&key, fingerprint(&event), RequestState::Running(answer, run));
+            self.open_request(&key, fingerprint, RequestState::Running(answer, run));
         }
         Ok(())
     }
 
-    /// Reports UNKNOWN for calls whose outcome timed out, and expires old idempotency records.
+    /// Reports UNKNOWN for calls whose outcome timed out, and expires old idempotency records and content without an event.
     pub(crate) async fn expire_requests(self: Arc<Self>, stop: CancellationToken) {
-        let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
+        let (mut ticks, mut sweep) = (tokio::time::interval(EXPIRY_INTERVAL), UnclaimedSweep::new(&self.content.queue));
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -390,8 +434,7 @@ impl Tenant {
                 if let RequestState::Running(_, run) = &*stage
                     && let Authorization::FailOpen(intent) = &run.authorization
                 {
-                    let outcome = |id| Some(Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id, ..unknown.clone() }));
-                    if self.enqueue(&[follow_up_event(intent, outcome)], Vec::new()).await.is_err() {
+                    if self.enqueue(&[outcome_event((**intent).clone(), unknown.clone(), Vec::new())], Vec::new()).await.is_err() {
                         // The next tick retries.
                         continue;
                     }
@@ -405,20 +448,19 @@ impl Tenant {
             }
             // Until its lane can be opened, an idempotency record is the only durable copy of an outcome.
             let is_delivering = *self.is_admitted.borrow() && self.progress.fault().is_none() && self.progress.unreachable_for().is_none();
+            let newest = *self.store.newest().borrow();
+            sweep.tick(&self.content.queue, newest, is_delivering.then(|| self.progress.settled()));
             let forget = is_delivering.then(|| WriteOp::ExpireBefore(now_s().saturating_sub(self.config.ids_kept_s)));
             self.store.write_best_effort(forget.into_iter().collect()).await;
         }
     }
 
     /// Looks a request up, first among the open ones and then on disk.
-    fn find_request(&self, key: &str, fingerprint: Option<[u8; 32]>) -> Result<RequestLookup, ApiError> {
+    fn find_request(&self, key: &str) -> Result<RequestLookup, ApiError> {
         if let Some(open) = self.requests.open.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
             return Ok(RequestLookup::Open(Arc::clone(open)));
         }
         let Some(remembered) = IdempotencyRecord::read(&self.store, key)? else { return Ok(RequestLookup::NotFound) };
-        if fingerprint.is_some_and(|fingerprint| remembered.fingerprint != fingerprint) {
-            return Err(ApiError::reused(key.split_once('/').map_or(key, |(_, id)| id)));
-        }
         match remembered.waits {
             Some(waits) => Ok(RequestLookup::Open(self.open_request(
                 key,
@@ -445,6 +487,16 @@ enum RequestLookup {
     Open(Arc<OpenRequest>),
     Completed(Box<IdempotencyRecord>),
     NotFound,
+}
+
+impl RequestLookup {
+    fn fingerprint(&self) -> Option<[u8; 32]> {
+        match self {
+            Self::Open(open) => Some(open.fingerprint),
+            Self::Completed(remembered) => Some(remembered.fingerprint),
+            Self::NotFound => None,
+        }
+    }
 }
 
 impl RequestState {

@@ -8,7 +8,7 @@ use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    config::{CallerConfig, subject_error},
+    config::CallerConfig,
     response::{ApiError, ErrorCode},
 };
 
@@ -117,9 +117,6 @@ impl Caller {
 
     /// Returns the person who is meant, if this caller may name them.
     pub(crate) fn initiator(&self, named: Option<&str>) -> Result<v1::Principal, ApiError> {
-        if let Some(fault) = named.and_then(subject_error) {
-            return Err(ApiError::invalid("subject", fault));
-        }
         let subject = allowed(named, &self.0.subjects).ok_or_else(|| self.forbidden("subject", named))?;
         Ok(v1::Principal { kind: v1::PrincipalKind::Human.into(), issuer: self.0.issuer.clone(), subject, ..Default::default() })
     }
@@ -210,6 +207,6 @@ mod tests {
         assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");
         assert!(caller(&["a"]).agent(Some("b")).is_err());
         assert!(caller(&["*"]).agent(Some("b")).is_ok() && caller(&["*"]).agent(None).is_err());
-        assert!(caller(&["a"]).initiator(Some("dana@acme.example")).is_err());
+        assert!(caller(&["a"]).initiator(Some("00u2")).is_err());
     }
 }

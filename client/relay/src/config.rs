@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use proofline_client::Redactor;
 use proofline_proto::v1;
 use proofline_tools::ToolMap;
 use serde::{Deserialize, Deserializer, de};
@@ -112,6 +113,14 @@ pub struct TenantConfig {
     /// Tool maps, by shipped name or as files. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
+    /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls that need approval are.
+    pub content: Option<ContentLevel>,
+    /// The maximum size of the queue for content. Content that does not fit is dropped. Default: 256.
+    #[serde(default = "content_max_mib")]
+    pub content_max_mib: u64,
+    /// Files with more patterns of secrets to redact.
+    #[serde(default)]
+    pub secret_patterns: Vec<PathBuf>,
     /// Tools that may run while the ledger is unreachable. A trailing `*` is a wildcard.
     #[serde(default)]
     pub when_away: Vec<String>,
@@ -138,6 +147,18 @@ pub struct TenantConfig {
     pub sign_in: String,
     /// The relay that verifies sign-ins, if this one may not.
     pub identity_team: Option<IdentityTeamConfig>,
+}
+
+/// How much content a relay stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ContentLevel {
+    /// Only the arguments of calls that need approval.
+    None,
+    /// The arguments of every call.
+    Arguments,
+    /// Prompts, arguments, and the beginning of each result.
+    All,
 }
 
 /// How to reach the identity team's relay.
@@ -240,6 +261,10 @@ fn silent_after_s() -> u64 {
     150
 }
 
+fn content_max_mib() -> u64 {
+    256
+}
+
 fn journal_max_mib() -> u64 {
     1_024
 }
@@ -270,7 +295,7 @@ impl Config {
     fn resolve_paths(&mut self, directory: &Path) {
         let of_tenants = self.tenants.iter_mut().flat_map(|it| {
             let team = it.identity_team.as_mut().map(|it| &mut it.token_file);
-            [Some(&mut it.profile), team].into_iter().flatten()
+            [Some(&mut it.profile), team].into_iter().flatten().chain(&mut it.secret_patterns)
         });
         let tokens = self.callers.iter_mut().map(|it| &mut it.token_file).chain(self.mcp_servers.iter_mut().map(|it| &mut it.token_file));
         let tls = self.listen.tls.iter_mut().flat_map(|it| [&mut it.certificate, &mut it.key]);
@@ -301,6 +326,9 @@ impl Config {
         if let Some(tenant) = self.tenants.iter().find(|it| !(1..=63).contains(&it.lanes)) {
             return Some(format!("tenant {:?}: `lanes` must be 1 to 63", tenant.id));
         }
+        if let Some(tenant) = self.tenants.iter().find(|it| it.content_max_mib == 0) {
+            return Some(format!("tenant {:?}: `content_max_mib` must be at least 1; `content = \"none\"` stores less", tenant.id));
+        }
         if let Some(fault) = self.server_error(&tenants) {
             return Some(fault);
         }
@@ -314,7 +342,7 @@ impl Config {
             } else if caller.agents.is_empty() || caller.subjects.is_empty() {
                 "add `agents` and `subjects`, which it may name".to_owned()
             } else {
-                caller.subjects.iter().find_map(|it| subject_error(it))?
+                return None;
             };
             Some(format!("caller {:?}: {fault}", caller.name))
         })
@@ -335,10 +363,11 @@ impl Config {
     }
 }
 
-/// Returns why a string is not a valid subject: an identity provider that is notified of a containment must recognize it.
-pub(crate) fn subject_error(subject: &str) -> Option<String> {
-    subject.contains('@').then(|| {
-        format!("{subject:?} looks like an e-mail address: use the person's id at the identity provider, the claim `sub` of their tokens")
+/// Returns the built-in patterns of secrets, and the tenant's own.
+pub(crate) fn redactor(config: &TenantConfig) -> Result<Redactor> {
+    config.secret_patterns.iter().try_fold(Redactor::default(), |redactor, path| {
+        let context = || format!("cannot read the secret patterns in {}", path.display());
+        redactor.with_patterns(&fs::read_to_string(path).with_context(context)?).with_context(context)
     })
 }
 
@@ -396,7 +425,7 @@ mod tests {
             ("socket = \"relay.sock\"", "http = \"0.0.0.0:7460\"", "not a loopback address"),
             ("tenant = \"acme\"", "tenant = \"other\"", "there is no tenant \"other\""),
             ("token_file = \"billing.token\"", "", "`token_file` or `user`"),
-            ("subjects = [\"00u1\"]", "subjects = [\"dana@acme.example\"]", "`sub`"),
+            ("id = \"acme\"", "id = \"acme\"\ncontent = \"everything\"", "expected one of `none`, `arguments`, `all`"),
             ("subjects = [\"00u1\"]", "subjects = []", "which it may name"),
             ("id = \"acme\"", "id = \"acme\"\nvantage = \"inside\"", "expected self-reported"),
             ("data_dir", "datadir", "unknown field"),

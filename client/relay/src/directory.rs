@@ -11,7 +11,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
 use serde::Deserialize;
 
-use crate::{config::TenantConfig, store::RelayStore};
+use crate::{
+    config::{Config, TenantConfig},
+    content::TenantContent,
+    store::RelayStore,
+    telemetry::DocumentKeys,
+    upgrade::upgrade_store,
+};
 
 const MIB: u64 = 1 << 20;
 const OWNER_ONLY: u32 = 0o700;
@@ -21,6 +27,8 @@ pub(crate) struct TenantDirectory {
     pub(crate) client: Client,
     /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their outcomes.
     pub(crate) signer: LaneSigner,
+    pub(crate) content: TenantContent,
+    pub(crate) document_keys: Arc<DocumentKeys>,
     queue_bytes_max: u64,
 }
 
@@ -38,15 +46,18 @@ struct CollectorTable {
 }
 
 impl TenantDirectory {
-    pub(crate) fn open(config: &TenantConfig, data_dir: &Path) -> Result<Self> {
+    pub(crate) fn open(config: &TenantConfig, relay: &Config) -> Result<Self> {
         let collector = collector(config)?;
         let profile = Profile::load(&config.profile)?;
         let client = Client::connect(&profile, RetryPolicy::default())?;
         let lane = LaneName { origin: profile.origin.clone(), collector_id: collector.id, lane: 0 };
         let signer = LaneSigner::new(lane, Arc::new(read_key(&collector.key)?));
-        let path = data_dir.join(file_name(&config.id));
+        let path = tenant_path(&relay.data_dir, &config.id);
         fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(&path).with_context(|| path.display().to_string())?;
-        Ok(Self { path, client, signer, queue_bytes_max: config.journal_max_mib.saturating_mul(MIB) })
+        let callers = relay.callers.iter().filter(|caller| caller.tenant == config.id).count();
+        let content = TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
+        let document_keys = Arc::new(DocumentKeys::open(&path.join("telemetry-keys"))?);
+        Ok(Self { path, client, signer, content, document_keys, queue_bytes_max: config.journal_max_mib.saturating_mul(MIB) })
     }
 
     /// Returns the directory of the lanes' journals.
@@ -55,12 +66,14 @@ impl TenantDirectory {
     }
 
     pub(crate) fn open_lane(&self, lane: u32) -> Result<Collector> {
-        Ok(Collector::open(self.client.clone(), self.signer.on_lane(lane), &self.journal(lane))?)
+        Ok(self.content.configure(Collector::open(self.client.clone(), self.signer.on_lane(lane), &self.journal(lane))?))
     }
 
     /// Opens the queue, whose events the collector of lane 0 signs.
-    pub(crate) fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
-        Ok(Arc::new(RelayStore::open(&self.path.join("records.redb"), self.queue_bytes_max, collector.read_to().position)?))
+    pub(crate) async fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
+        let path = self.path.join("records.redb");
+        upgrade_store(&path, &self.content, &self.document_keys).await?;
+        Ok(Arc::new(RelayStore::open(&path, self.queue_bytes_max, collector.read_to().position)?))
     }
 
     /// Reads the journals of the authorization lanes that were ever opened.
@@ -78,6 +91,10 @@ impl TenantDirectory {
     fn journal(&self, lane: u32) -> PathBuf {
         self.lanes().join(format!("lane-{lane}"))
     }
+}
+
+pub(crate) fn tenant_path(data_dir: &Path, tenant: &str) -> PathBuf {
+    data_dir.join(file_name(tenant))
 }
 
 fn collector(config: &TenantConfig) -> Result<CollectorTable> {

@@ -1,6 +1,6 @@
 //! Converts callers' requests into ledger events.
 
-use proofline_client::{ExceededLimit, exceeded_limit};
+use proofline_client::{Content, ExceededLimit, exceeded_limit};
 use proofline_ledger::misformed;
 use proofline_proto::{
     clock,
@@ -14,7 +14,6 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     caller::Caller,
     config::TenantConfig,
-    content::{PayloadUpload, commit},
     request::{AuthorizationRequest, EventReport},
     response::{ApiError, ErrorCode},
 };
@@ -22,26 +21,23 @@ use crate::{
 /// The `Correlation::protocol` of events that came through the relay.
 pub(crate) const PROTOCOL: &str = "proofline-relay";
 
-/// An encoded event in the queue, with its payloads.
+/// An encoded event in the queue. Release 0.2.0 kept its payloads under tag 2.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct QueuedEvent {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) event: bytes::Bytes,
-    #[prost(message, repeated, tag = "2")]
-    pub(crate) contents: Vec<PayloadUpload>,
     #[prost(string, tag = "3")]
     pub(crate) session: String,
 }
 
 impl QueuedEvent {
-    /// An event without payloads.
     pub(crate) fn new(event: &v1::Event) -> Self {
         let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
-        Self { event: event.encode_to_vec().into(), contents: Vec::new(), session }
+        Self { event: event.encode_to_vec().into(), session }
     }
 }
 
-/// The intent event of an authorization request, and the canonical text of its arguments.
+/// The intent event of an authorization request, and the canonical text of its arguments. Neither has passed the privacy filter.
 pub(crate) struct PreparedIntent {
     pub(crate) event: v1::Event,
     pub(crate) arguments: Option<String>,
@@ -89,23 +85,21 @@ pub(crate) fn request_id(caller: &Caller, id: &str) -> String {
     format!("{}/{id}", caller.name())
 }
 
-/// Hashes a request, to detect an id that is reused for a different one. Times, ids and salts are excluded.
+/// Hashes a request, to detect an id that is reused for a different one. Times, ids, salts and the link to a prompt are excluded.
 pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     let mut exact = v1::Event { event_id: Vec::new(), observed_unix_ns: 0, payloads: Vec::new(), ..event.clone() };
     // A workload token is a new one each time.
     if let Some(by) = &mut exact.attribution {
         by.credential = None;
     }
+    if let Some(session) = &mut exact.session {
+        session.parent_event_id.clear();
+    }
     Sha256::digest(exact.encode_to_vec()).into()
 }
 
-/// Builds the event of a caller's report.
-pub(crate) fn prepare_event(
-    report: &EventReport,
-    id: &str,
-    caller: &Caller,
-    tenant: &TenantConfig,
-) -> Result<(v1::Event, QueuedEvent), ApiError> {
+/// Builds the event of a caller's report, without its content.
+pub(crate) fn prepare_event(report: &EventReport, id: &str, caller: &Caller, tenant: &TenantConfig) -> Result<v1::Event, ApiError> {
     let given: v1::Event = proofline_forms::from_json("Event", &Value::Object(report.body.clone()))
         .map_err(|error| ApiError::invalid(report.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
     let is_body_alone = v1::Event { body: None, ..given.clone() } == v1::Event::default();
@@ -115,8 +109,7 @@ pub(crate) fn prepare_event(
     if matches!(body, Body::StepUpCleared(_)) {
         return Err(ApiError::invalid("step_up_cleared", "use /v1/sign-in to report that the user signed in again"));
     }
-    let (payloads, contents) = commit(&report.payloads)?;
-    let event = v1::Event {
+    Ok(v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
         tenant_id: tenant.id.clone(),
         observed_unix_ns: observed(report.observed.as_deref())?,
@@ -128,17 +121,20 @@ pub(crate) fn prepare_event(
             ..Default::default()
         }),
         correlation: Some(correlation(caller, id)),
-        payloads,
+        payloads: Vec::new(),
         body: Some(body),
-    };
+    })
+}
+
+/// Refuses a reported event that the ledger would reject once it commits to its content.
+pub(crate) fn check_report(event: &v1::Event, contents: &[Content]) -> Result<(), ApiError> {
+    let event = v1::Event { payloads: contents.iter().map(|content| content.commitment().clone()).collect(), ..event.clone() };
     // These repeat what a tool or a server sent, which must not be able to hide by padding. They are truncated on delivery.
     if matches!(event.body, Some(Body::ActionOutcome(_) | Body::ToolDefined(_) | Body::McpConnected(_))) {
-        check_form(&event)?;
+        check_form(&event)
     } else {
-        check(&event)?;
+        check(&event)
     }
-    let prepared = QueuedEvent { contents, ..QueuedEvent::new(&event) };
-    Ok((event, prepared))
 }
 
 fn session(id: &str, parent: &str) -> v1::SessionRef {

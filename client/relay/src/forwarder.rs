@@ -10,13 +10,13 @@ use std::{
 };
 
 use proofline_client::{AppendError, AppendReport, Client, Collector, Epoch, Link, exceeded_limit, truncate_event};
-use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
+use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
 use proofline_proto::{backoff::Backoff, v1};
 use prost::Message as _;
 use tokio::sync::watch;
 
 use crate::{
-    content,
+    content::TenantContent,
     event::QueuedEvent,
     fault::{Fault, FaultCause},
     progress::DeliveryProgress,
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The contract allows larger batches; these are soon signed.
-pub(crate) const BATCH_MAX: BatchLimit = BatchLimit { events: 1_000, event_bytes: 3 << 20, payload_bytes: 64 << 20 };
+pub(crate) const BATCH_MAX: BatchLimit = BatchLimit { events: 1_000, event_bytes: 3 << 20 };
 /// A batch takes at most this part of an hourly quota. The ledger refuses a batch whole, and authorization requests use the same quota.
 const QUOTA_PARTS: u64 = 10;
 /// Below this much free space the journal is compacted before each batch.
@@ -42,6 +42,7 @@ pub(crate) struct Forwarder {
     collector: Collector,
     collector_id: String,
     client: Client,
+    content: TenantContent,
     records: Arc<RelayStore>,
     progress: Arc<DeliveryProgress>,
     settled: watch::Sender<u64>,
@@ -52,7 +53,7 @@ pub(crate) struct Forwarder {
     first_epoch: Epoch,
     /// This process has signed a batch, so copies of the directory are stale.
     has_claimed: bool,
-    /// The newest batch, until its payloads are uploaded.
+    /// The newest batch, until it is settled.
     in_flight: Vec<(u64, QueuedEvent)>,
     limit: BatchLimit,
     /// The queue position of the last event that was counted as truncated.
@@ -78,7 +79,13 @@ impl DeliveryFailure {
 }
 
 impl Forwarder {
-    pub(crate) fn new(collector: Collector, client: Client, records: Arc<RelayStore>, staleness: StalenessCheck) -> Result<Self, Fault> {
+    pub(crate) fn new(
+        collector: Collector,
+        client: Client,
+        content: TenantContent,
+        records: Arc<RelayStore>,
+        staleness: StalenessCheck,
+    ) -> Result<Self, Fault> {
         let (settled, seen) = watch::channel(0);
         Ok(Self {
             collector_id: staleness.collector_id().to_owned(),
@@ -86,6 +93,7 @@ impl Forwarder {
             first_epoch: collector.epoch(),
             collector: collector.exclusive(),
             client,
+            content,
             records,
             progress: Arc::new(DeliveryProgress::new(seen)),
             settled,
@@ -164,7 +172,7 @@ impl Forwarder {
             self.open_lane().await?;
         }
         let flushed = self.collector.flush().await.map_err(DeliveryFailure::from_append_error)?;
-        self.finish(&flushed).await?;
+        self.finish(&flushed).await;
         if !self.has_claimed {
             self.collector.claim_lane().await.map_err(DeliveryFailure::from_append_error)?;
             self.has_claimed = true;
@@ -188,7 +196,7 @@ impl Forwarder {
         };
         for (position, event) in &mut batch {
             // A batch that could not be signed is read again, and must not be counted again.
-            if self.truncate_to_limits(event) && *position > self.counted {
+            if Self::truncate_to_limits(event) && *position > self.counted {
                 self.counted = *position;
                 self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(session = event.session, "an event exceeds a limit of the ledger, and is recorded truncated");
@@ -199,7 +207,8 @@ impl Forwarder {
         let appended = self.collector.append_read(events, position).await.map_err(DeliveryFailure::from_append_error)?;
         self.progress.note_reachable();
         self.progress.set_fault(None);
-        self.finish(&appended).await
+        self.finish(&appended).await;
+        Ok(())
     }
 
     /// Opens the lane, unless the directory is stale, and settles what was signed before.
@@ -213,11 +222,12 @@ impl Forwarder {
         if recovered.is_ok() || self.collector.epoch() != self.first_epoch {
             self.is_admitted.send_replace(true);
         }
-        self.finish(&recovered.map_err(DeliveryFailure::from_append_error)?).await
+        self.finish(&recovered.map_err(DeliveryFailure::from_append_error)?).await;
+        Ok(())
     }
 
-    /// Completes the newest batch, which the ledger has: uploads its payloads, and takes it out of the queue.
-    async fn finish(&mut self, appended: &AppendReport) -> Result<(), DeliveryFailure> {
+    /// Completes the newest batch, which the ledger has: takes it out of the queue.
+    async fn finish(&mut self, appended: &AppendReport) {
         let read = self.collector.read_to();
         // A batch that was never signed is read again.
         self.in_flight.retain(|(position, _)| *position <= read.position);
@@ -227,8 +237,9 @@ impl Forwarder {
         }
         if let Some(last_index) = read.last_index {
             self.progress.note_entry(last_index);
+            // The collector has done this with the receipt, unless that was in an earlier process.
             for ((_, event), index) in self.in_flight.iter().rev().zip((0..=last_index).rev()) {
-                content::upload(&self.client, &self.collector_id, index, &event.contents).await?;
+                self.content.claim(&event.event, index);
             }
         }
         self.in_flight.clear();
@@ -237,22 +248,14 @@ impl Forwarder {
             self.progress.note_settled(read.position);
             self.settled.send_replace(read.position);
         }
-        Ok(())
     }
 
-    /// Truncates an event that exceeds the ledger's limits or the collector's whole quota. Returns whether it did.
-    fn truncate_to_limits(&self, queued: &mut QueuedEvent) -> bool {
+    /// Truncates an event that exceeds the ledger's limits. Returns whether it did.
+    fn truncate_to_limits(queued: &mut QueuedEvent) -> bool {
         // What cannot be decoded is left to the ledger, which records a rejection.
-        let Ok(mut event) = v1::Event::decode(queued.event.clone()) else { return false };
-        let payload_bytes = event.payloads.iter().map(|payload| payload.size_bytes).sum::<u64>();
-        if self.progress.payload_quota().is_some_and(|quota| payload_bytes > quota) {
-            queued.contents.clear();
-            for payload in &mut event.payloads {
-                payload.name = format!("{}[cut from {} bytes]", payload.name, std::mem::take(&mut payload.size_bytes));
-            }
-        } else if exceeded_limit(&event).is_none() {
+        let Some(event) = v1::Event::decode(queued.event.clone()).ok().filter(|event| exceeded_limit(event).is_some()) else {
             return false;
-        }
+        };
         queued.event = truncate_event(event).encode_to_vec().into();
         true
     }
@@ -265,16 +268,14 @@ impl Forwarder {
         };
         let head = self.client.call(call).await?;
         self.progress.note_reachable();
+        self.content.queue.note_quota(&head);
         // Nodes of the first release do not send it.
         let Some(registration) = head.registration else { return Ok(()) };
         let quota = |registered, default| if registered == 0 { default } else { registered };
         let part = |quota: u64, max: usize| usize::try_from(quota / QUOTA_PARTS).map_or(max, |part| part.clamp(1, max));
         let events = quota(registration.events_per_hour, EVENTS_PER_HOUR_DEFAULT);
         let sessions = quota(registration.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT);
-        let payload_bytes = quota(registration.payload_bytes_per_hour, PAYLOAD_BYTES_PER_HOUR_DEFAULT);
         self.limit.events = part(events.min(sessions.saturating_mul(QUOTA_PARTS)), BATCH_MAX.events);
-        self.limit.payload_bytes = part(payload_bytes, BATCH_MAX.payload_bytes);
-        self.progress.set_payload_quota(payload_bytes);
         Ok(())
     }
 

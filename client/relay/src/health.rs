@@ -30,6 +30,10 @@ struct HealthReport<'a> {
     cut: u64,
     rejected: u64,
     lane_conflicts: u64,
+    content_waiting: u64,
+    content_dropped: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_error: Option<String>,
     problems: Vec<TenantProblem<'a>>,
 }
 
@@ -48,6 +52,7 @@ impl Relay {
         let is_refusing = faults.iter().any(|(_, fault)| matches!(fault.cause, FaultCause::QuotaExceeded | FaultCause::LedgerRefuses));
         let sum =
             |counter: fn(&DeliveryCounters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
+        let content: Vec<_> = tenants().map(|tenant| tenant.content.queue.stats()).collect();
         let health = HealthReport {
             ledger: match (away_s, is_refusing) {
                 (Some(_), _) => "away",
@@ -61,6 +66,9 @@ impl Relay {
             cut: sum(|counters| &counters.cut),
             rejected: sum(|counters| &counters.rejected),
             lane_conflicts: sum(|counters| &counters.lane_conflicts),
+            content_waiting: content.iter().map(|stats| stats.waiting).sum(),
+            content_dropped: content.iter().map(|stats| stats.dropped.values().sum::<u64>() + stats.refused).sum(),
+            content_error: content.iter().find_map(|stats| stats.error.clone()),
             problems: faults.iter().map(|(tenant, it)| TenantProblem { tenant, cause: it.cause.name(), message: &it.message }).collect(),
         };
         let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());

@@ -1,4 +1,4 @@
-//! Hooks of coding agents: they request a verdict before a tool call, and report its outcome afterwards.
+//! Hooks of coding agents: they record a prompt, request a verdict before a tool call, and report its outcome afterwards.
 //!
 //! Invariant: the response to a pre-call hook either denies the call or is empty. An explicit allow would skip the agent's own permission
 //! prompt.
@@ -28,8 +28,10 @@ pub use self::{
 use crate::{
     Relay,
     caller::{Caller, RequestOrigin},
+    fault::Fault,
+    recording::Acknowledgement,
     report_body::{BODY_BYTES_MAX, ReportBody},
-    request::{AuthorizationRequest, OutcomeReport, read},
+    request::{AuthorizationRequest, EventReport, OutcomeReport, read},
     response::{ApiError, AuthorizationResponse, ErrorCode, Verdict, response},
     tenant::Tenant,
 };
@@ -89,10 +91,13 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
             };
             response(StatusCode::OK, &said)
         }
-        HookPhase::After => {
+        HookPhase::Prompt | HookPhase::After => {
             let reporting = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
-                after_call(agent, call, &body, &caller, &tenant).await
+                match moment {
+                    HookPhase::Prompt => record_prompt(agent, call, &caller, &tenant).await,
+                    HookPhase::Before | HookPhase::After => after_call(agent, call, &body, &caller, &tenant).await,
+                }
             };
             match reporting.await {
                 Ok(()) => response(StatusCode::OK, &json!({})),
@@ -106,8 +111,12 @@ fn parse_hook(agent: &str, body: &[u8]) -> Result<(CodingAgent, HookPhase, HookI
     let agent = CodingAgent::named(agent).ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("there are no hooks for {agent:?}")))?;
     let mut call: HookInput = read(body)?;
     let moment = agent.phase(&call.hook_event_name);
-    let moment =
-        moment.ok_or_else(|| ApiError::invalid("hook_event_name", "the relay answers only the hooks before and after a tool call"))?;
+    let moment = moment.ok_or_else(|| {
+        ApiError::invalid("hook_event_name", "the relay answers only the hooks for a prompt, and before and after a tool call")
+    })?;
+    if moment != HookPhase::Prompt && call.tool_name.is_none() {
+        return Err(ApiError::invalid("tool_name", "missing field `tool_name`"));
+    }
     // The model describes a command in other words each time, and an approval is for one exact call.
     if let Some(arguments) = call.tool_input.as_object_mut().filter(|it| it.contains_key("command")) {
         arguments.remove("description");
@@ -146,6 +155,19 @@ fn digest(agent: CodingAgent, mut value: Value) -> String {
     format!("{}:{digits}", agent.name())
 }
 
+/// The request id of a call that the agent gives none begins with this. It enters the log, so it must not reveal the arguments.
+fn id_prefix(agent: CodingAgent, action: &str, tenant: &Tenant) -> Result<String, Fault> {
+    let digest = tenant.content.policy.keyed_digest(&tenant.id, &["request id", action])?;
+    Ok(format!("{}:{}", agent.name(), hex::encode(digest.split_at(DIGITS / 2).0)))
+}
+
+async fn record_prompt(agent: CodingAgent, mut input: HookInput, caller: &Caller, tenant: &Tenant) -> Result<(), ApiError> {
+    let prompt = input.prompt.take().ok_or_else(|| ApiError::invalid("prompt", "missing field `prompt`"))?;
+    let names = CallIds::new(agent, &input);
+    let report = EventReport { turn: input.turn(), ..EventReport::of_prompt(names.session, names.parent_session, prompt) };
+    tenant.record_events(&[report], caller, Acknowledgement::EventsOnDisk).await.map(drop)
+}
+
 /// Requests a verdict on a call. The caller's own agent acts, also in the sessions of its sub-agents.
 async fn before_call(
     agent: CodingAgent,
@@ -155,7 +177,10 @@ async fn before_call(
 ) -> Result<AuthorizationResponse, ApiError> {
     let names = CallIds::new(agent, &call);
     // Without an id each hook is a separate call: two equal calls never share one verdict.
-    let id = names.call.unwrap_or_else(|| format!("{}.{}", names.action, uuid::Uuid::now_v7().simple()));
+    let id = match names.call {
+        Some(id) => id,
+        None => format!("{}.{}", id_prefix(agent, &names.action, tenant)?, uuid::Uuid::now_v7().simple()),
+    };
     let question = AuthorizationRequest {
         id: Some(id),
         session: names.session,
@@ -163,9 +188,12 @@ async fn before_call(
         agent: None,
         subject: None,
         server: call.server().to_owned(),
-        tool: call.tool_name,
+        turn: call.turn(),
+        tool: call.tool_name.unwrap_or_default(),
         call_id: call.tool_use_id.unwrap_or_default(),
         arguments: call.tool_input,
+        prompt: None,
+        action_key: None,
         workload_token: None,
         timeout_ms: AUTHORIZATION_TIMEOUT_MS,
         via: "/hook",
@@ -177,7 +205,10 @@ async fn before_call(
 /// difference which of several equal calls has ended.
 async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), ApiError> {
     let names = CallIds::new(agent, &call);
-    let id = names.call.or_else(|| tenant.oldest_running_call(&names.action, caller)).ok_or_else(|| ApiError::unknown_id(&names.action))?;
+    let prefix = id_prefix(agent, &names.action, tenant)?;
+    // Release 0.2.0 did not key the prefix, and its calls may still run.
+    let running = || [&names.action, &prefix].into_iter().find_map(|prefix| tenant.oldest_running_call(prefix, caller));
+    let id = names.call.clone().or_else(running).ok_or_else(|| ApiError::unknown_id(&prefix))?;
     let mut outcome = OutcomeReport {
         status: agent.status(&call),
         error_type: String::new(),
@@ -186,7 +217,7 @@ async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, call
         bytes_out: 0,
         duration_ms: 0,
         amount_minor: 0,
-        result: Some(call.tool_response).filter(|it| !it.is_null()),
+        result: [call.tool_response, call.error].into_iter().find(|it| !it.is_null()),
         is_cut: false,
     };
     outcome.note_cuts(body, "tool_response");

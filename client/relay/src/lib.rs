@@ -10,11 +10,11 @@
 mod api;
 mod authorization;
 mod caller;
+mod check;
 mod config;
 mod containment;
 mod content;
 mod directory;
-mod email_redaction;
 mod event;
 mod fault;
 mod forwarder;
@@ -27,6 +27,8 @@ mod metrics;
 mod open_requests;
 mod otlp;
 mod progress;
+mod prompts;
+mod recording;
 mod recovery;
 mod remote;
 mod report_body;
@@ -39,6 +41,7 @@ mod staleness;
 mod store;
 mod telemetry;
 mod tenant;
+mod upgrade;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -46,6 +49,7 @@ use anyhow::{Context as _, Result};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
+pub use check::check;
 pub use config::{Config, ConfigError};
 pub use hooks::{CodingAgent, HookArguments, SetupArguments, hook, setup};
 pub use mcp::{McpArguments, mcp};
@@ -72,7 +76,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     for tenant_config in &config.tenants {
         tenants.insert(
             tenant_config.id.clone(),
-            Tenant::open(tenant_config, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", tenant_config.id))?,
+            Tenant::open(tenant_config, &config, &stop).await.with_context(|| format!("tenant {:?}", tenant_config.id))?,
         );
     }
     let (identities, mcp) = (identity::TokenVerifier::new(&config.identities)?, mcp::UpstreamServers::new(&config.mcp_servers)?);

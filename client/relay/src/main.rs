@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, hook, mcp, recover, run, setup};
+use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -28,7 +28,7 @@ enum Command {
         #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
         config: PathBuf,
     },
-    /// Check the configuration
+    /// Check the configuration, and say what it does not record
     #[command(after_help = "Example:\n  proofline-relay check --config relay.toml")]
     Check {
         /// Configuration file, see docs/reference/configuration.md#relay
@@ -49,7 +49,9 @@ enum Command {
     #[command(after_help = "Example:\n  proofline-relay setup codex --token-file dana.token >> ~/.codex/config.toml")]
     Setup(SetupArguments),
     /// Answer a hook of a coding agent, as JSON on standard input. `setup` prints the settings for it
-    #[command(after_help = "Exit codes:\n  0  answered\n  1  the outcome of a call could not be reported\n  2  the call must not run")]
+    #[command(
+        after_help = "Exit codes:\n  0  answered\n  1  a prompt or the outcome of a call could not be reported\n  2  the call must not run"
+    )]
     Hook(HookArguments),
     /// Run an MCP server, and ask for a verdict before each tool call
     Mcp(McpArguments),
@@ -62,7 +64,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     let ended = match Arguments::parse().command {
         Command::Run { config } => serve(&config).map(|()| ExitCode::SUCCESS),
-        Command::Check { config } => check(&config).map(|()| ExitCode::SUCCESS),
+        Command::Check { config } => check_file(&config).map(|()| ExitCode::SUCCESS),
         Command::Recover { config } => take_over(&config).map(|()| ExitCode::SUCCESS),
         Command::Setup(arguments) => setup(&arguments).map(|()| ExitCode::SUCCESS),
         Command::Hook(arguments) => Ok(run_hook(&arguments)),
@@ -89,10 +91,12 @@ async fn serve(config: &Path) -> Result<()> {
     run(config, stop).await
 }
 
-fn check(config: &Path) -> Result<()> {
+fn check_file(config: &Path) -> Result<()> {
     let config = Config::load(config)?;
+    let notes = check(&config)?;
     let count = |number: usize, noun: &str| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
     println!("{}, {}, listening at {}", count(config.tenants.len(), "tenant"), count(config.callers.len(), "caller"), config.listen.http);
+    notes.iter().for_each(|note| eprintln!("{note}"));
     Ok(())
 }
 

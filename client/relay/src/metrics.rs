@@ -7,6 +7,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
+use proofline_proto::content::DropReason;
 
 use crate::{Relay, fault::FaultCause};
 
@@ -29,6 +30,7 @@ impl Relay {
         let watched = gauge("watched_sessions", "Sessions that telemetry is watching");
         let unchecked = gauge("unchecked_sessions", "Recent sessions for which containment cannot be ruled out without the ledger");
         let away = gauge("ledger_away_seconds", "Seconds for which the ledger has been unreachable");
+        let content_bytes = gauge("content_waiting_bytes", "Bytes of prompts, arguments and results that the ledger does not have yet");
         let mut counter = |name: &str, help: &str| {
             let family = Family::<[(&'static str, String); 1], Counter>::default();
             registry.register(name, help, family.clone());
@@ -38,6 +40,9 @@ impl Relay {
         let cut = counter("cut_events", "Events that were truncated to fit the ledger's limits");
         let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
         let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");
+        let delivered = counter("content_delivered", "Payloads that the ledger has stored");
+        let dropped = Family::<[(&'static str, String); 2], Counter>::default();
+        registry.register("content_dropped", "Payloads that were not stored, by `reason`", dropped.clone());
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
         registry.register("problem", "1 while this `cause` keeps the relay from taking or delivering events", problems.clone());
         for tenant in self.tenants.values() {
@@ -51,6 +56,13 @@ impl Relay {
             for (family, counted) in [(&cut, &counters.cut), (&rejected, &counters.rejected), (&conflicts, &counters.lane_conflicts)] {
                 family.get_or_create(&of).inc_by(counted.load(Ordering::Relaxed));
             }
+            let content = tenant.content.queue.stats();
+            let by_reason = DropReason::ALL.map(|reason| (reason.name(), content.dropped.get(&reason).copied().unwrap_or(0)));
+            for (reason, count) in by_reason.into_iter().chain([("refused", content.refused)]) {
+                dropped.get_or_create(&[("tenant", tenant.id.clone()), ("reason", reason.to_owned())]).inc_by(count);
+            }
+            content_bytes.get_or_create(&of).set(content.waiting_bytes);
+            delivered.get_or_create(&of).inc_by(content.delivered);
             let counts = &tenant.telemetry.counts;
             let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
             waiting.get_or_create(&of).set(tenant.waiting_events());

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use proofline_client::Permit;
+use proofline_client::{Content, Permit};
 use proofline_proto::v1;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -62,8 +62,10 @@ pub(crate) struct PendingRequest {
     pub(crate) id: String,
     pub(crate) key: String,
     pub(crate) fingerprint: [u8; 32],
+    pub(crate) caller: String,
+    /// It has passed the privacy filter.
     pub(crate) event: v1::Event,
-    pub(crate) arguments: Option<String>,
+    pub(crate) arguments: Option<Content>,
     pub(crate) call: Option<(String, String, Value)>,
 }
 
@@ -73,7 +75,9 @@ pub(crate) struct PendingApproval {
     pub(crate) index: u64,
     key: String,
     event: Vec<u8>,
-    arguments: Option<String>,
+    /// Kept only in memory. After a restart they are stored for the entry that requested the approval, and not again for the retry.
+    #[serde(skip)]
+    arguments: Option<Content>,
 }
 
 impl PendingApproval {
@@ -85,6 +89,7 @@ impl PendingApproval {
     pub(crate) fn pending(&self, answer: &AuthorizationResponse, fingerprint: [u8; 32]) -> Result<PendingRequest, ApiError> {
         let event = v1::Event::decode(self.event.as_slice()).map_err(|error| ApiError::unreachable(error.to_string()))?;
         let (key, arguments) = (self.key.clone(), self.arguments.clone());
-        Ok(PendingRequest { id: answer.id.clone(), key, fingerprint, event, arguments, call: None })
+        let caller = key.strip_suffix(&answer.id).and_then(|rest| rest.strip_suffix('/')).unwrap_or(&key).to_owned();
+        Ok(PendingRequest { id: answer.id.clone(), caller, key, fingerprint, event, arguments, call: None })
     }
 }

@@ -49,8 +49,6 @@ struct ProgressState {
     rejected: VecDeque<(String, ApiError)>,
     unreachable_since: Option<Instant>,
     fault: Option<Fault>,
-    /// The collector's quota of payload bytes in an hour, once a node has said it.
-    payload_quota: Option<u64>,
 }
 
 impl DeliveryProgress {
@@ -79,6 +77,11 @@ impl DeliveryProgress {
     pub(crate) async fn wait_for_session(&self, session: &str) -> bool {
         let position = self.state().sessions.get(session).copied();
         self.wait_for_position(position.unwrap_or(0)).await
+    }
+
+    /// Returns the queue position of the newest event that the log has.
+    pub(crate) fn settled(&self) -> u64 {
+        *self.settled.borrow()
     }
 
     /// Waits until the log has the queue up to a position. Returns false if delivery ends first.
@@ -138,14 +141,6 @@ impl DeliveryProgress {
 
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
         self.state().fault = fault;
-    }
-
-    pub(crate) fn payload_quota(&self) -> Option<u64> {
-        self.state().payload_quota
-    }
-
-    pub(crate) fn set_payload_quota(&self, bytes: u64) {
-        self.state().payload_quota = Some(bytes);
     }
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {

@@ -9,14 +9,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Client, JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant};
+use proofline_client::{JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant};
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
 use crate::{
     authorization::stored_outcome,
     config::{Config, TenantConfig},
-    content,
+    content::TenantContent,
     directory::TenantDirectory,
     event::QueuedEvent,
     forwarder::BATCH_MAX,
@@ -30,7 +30,7 @@ use crate::{
 /// When the directory is in use, or the ledger cannot say which events it has.
 pub async fn recover(config: &Config) -> Result<()> {
     for tenant in &config.tenants {
-        let directory = TenantDirectory::open(tenant, &config.data_dir)?;
+        let directory = TenantDirectory::open(tenant, config)?;
         let (delivered, waiting) = recover_tenant(tenant, &directory).await.with_context(|| format!("tenant {:?}", tenant.id))?;
         println!("tenant {}: events that were in the log already: {delivered}; events that wait for delivery: {waiting}", tenant.id);
     }
@@ -41,9 +41,9 @@ pub async fn recover(config: &Config) -> Result<()> {
 /// Returns how many events were dropped because the log has them, and how many stay.
 async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> Result<(usize, u64)> {
     let collector = directory.open_lane(0).context("stop the relay first")?;
-    let records = directory.open_store(&collector)?;
+    let records = directory.open_store(&collector).await?;
     // The events of a span have the same ids wherever they are made.
-    telemetry::drain(config, &directory.path, &records).await?;
+    telemetry::drain(config, directory, &records).await?;
 
     let (queue_backlog, question_lanes) = (collector.backlog(), directory.authorization_lanes()?);
     let mut undelivered = UndeliveredEvents::default();
@@ -59,11 +59,12 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
         let unlisted = "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
         while let Some(page) = reader.next_page_until(newest).await.context(unlisted)? {
             for event in page {
-                delivered += usize::from(undelivered.mark_delivered(&event, client, lane, &records, &mut writes).await?);
+                delivered += usize::from(undelivered.mark_delivered(&event, &directory.content, lane, &records, &mut writes)?);
             }
         }
     }
     writes.extend(undelivered.outcomes.values().map(|outcome| WriteOp::event(&QueuedEvent::new(outcome))));
+    directory.content.queue.sync().await?;
     records.write(writes).await?;
 
     // Until the journals are gone the directory is still stale, and a second run finds the outcomes in the queue.
@@ -116,7 +117,8 @@ impl UndeliveredEvents {
         let mut outcomes = backlog.unacknowledged.iter().map(|event| v1::Event::decode(event.clone())).collect::<Result<Vec<_>, _>>()?;
         for mut event in backlog.missing_outcomes.iter().cloned() {
             let stored = stored_outcome(records, &event)?;
-            if let (Some(Body::ActionOutcome(outcome)), Some(stored)) = (&mut event.body, stored) {
+            if let (Some(Body::ActionOutcome(outcome)), Some((stored, result))) = (&mut event.body, stored) {
+                event.payloads.extend(result);
                 *outcome = v1::ActionOutcome { intent_event_id: std::mem::take(&mut outcome.intent_event_id), ..stored };
             }
             outcomes.push(event);
@@ -132,10 +134,10 @@ impl UndeliveredEvents {
     }
 
     /// Strikes off an event that the log has. Returns whether the directory would have sent it again.
-    async fn mark_delivered(
+    fn mark_delivered(
         &mut self,
         logged: &v1::LaneEvent,
-        client: &Client,
+        content: &TenantContent,
         lane: &LaneName,
         records: &RelayStore,
         writes: &mut Vec<WriteOp>,
@@ -144,7 +146,7 @@ impl UndeliveredEvents {
             self.queued_outcomes.remove(&logged.intent_event_id);
             // The other relay may have ended between the event and its payloads.
             for (_, queued) in records.last_until(position, 1)? {
-                content::upload(client, &lane.collector_id, logged.index, &queued.contents).await?;
+                content.claim(&queued.event, logged.index);
             }
             writes.push(WriteOp::Delivered(position));
             return Ok(true);

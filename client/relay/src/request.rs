@@ -27,12 +27,19 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) call_id: String,
     #[serde(default)]
     pub(crate) arguments: Value,
+    pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms")]
     pub(crate) timeout_ms: u64,
     /// The entry point that sends the request: a hook and a proxy may both see one call.
     #[serde(skip)]
     pub(crate) via: &'static str,
+    /// The agent's id for the prompt that led to the call.
+    #[serde(skip)]
+    pub(crate) turn: Option<String>,
+    /// The key under which the approval request of the same action is remembered.
+    #[serde(skip)]
+    pub(crate) action_key: Option<String>,
 }
 
 fn timeout_ms() -> u64 {
@@ -72,11 +79,11 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
-    /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The log keeps no result, so
-    /// `error_type` carries its mark: resources that the tool map would have found in it are missing.
+    /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The result becomes its mark,
+    /// and `error_type` carries that too: resources that the tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
         self.is_cut = body.has_cut(result) || body.has_cut("error_type");
-        if let Some(Value::String(mark)) = self.result.take_if(|_| body.has_cut(result)) {
+        if let Some(Value::String(mark)) = self.result.as_ref().filter(|_| body.has_cut(result)) {
             self.error_type = format!("result {mark} {}", self.error_type).trim_end().to_owned();
         }
     }
@@ -105,7 +112,7 @@ impl From<ReportedStatus> for v1::OutcomeStatus {
 }
 
 /// A caller's report of an event: session, attribution, and one body of the protobuf `Event`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct EventReport {
     pub(crate) id: Option<String>,
     pub(crate) session: String,
@@ -116,6 +123,12 @@ pub(crate) struct EventReport {
     pub(crate) observed: Option<String>,
     #[serde(default)]
     pub(crate) payloads: Vec<Payload>,
+    pub(crate) prompt: Option<String>,
+    pub(crate) arguments: Option<Value>,
+    pub(crate) result: Option<Value>,
+    /// The agent's id for this prompt.
+    #[serde(skip)]
+    pub(crate) turn: Option<String>,
     #[serde(flatten)]
     pub(crate) body: Map<String, Value>,
 }

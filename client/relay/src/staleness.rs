@@ -27,7 +27,7 @@ pub(crate) struct StalenessCheck {
 impl StalenessCheck {
     /// Reads the journals, so it must come before the proposer locks them.
     pub(crate) fn prepare(directory: &TenantDirectory, collector: &Collector, records: &RelayStore) -> Result<Self> {
-        let first = records.after(0, BatchLimit { events: 1, event_bytes: 0, payload_bytes: 0 })?.pop();
+        let first = records.after(0, BatchLimit { events: 1, event_bytes: 0 })?.pop();
         let first = first.filter(|_| collector.epoch() == Epoch(0)).map(|(_, queued)| v1::Event::decode(queued.event)).transpose()?;
         Ok(Self {
             queue_lane: directory.signer.name().clone(),

@@ -4,6 +4,7 @@
 //! working.
 
 mod database;
+mod legacy;
 mod writer;
 
 use std::{path::Path, sync::Arc, thread::JoinHandle};
@@ -13,6 +14,7 @@ use prost::Message as _;
 use redb::ReadableTable as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub(crate) use self::legacy::{StoreRow, copy_legacy_store};
 use self::{
     database::{DOCUMENTS, Database, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES},
     writer::{StoreWriter, WriteRequest},
@@ -79,7 +81,6 @@ pub(crate) struct StoredTelemetry {
 pub(crate) struct BatchLimit {
     pub(crate) events: usize,
     pub(crate) event_bytes: usize,
-    pub(crate) payload_bytes: usize,
 }
 
 /// One tenant's store.
@@ -195,6 +196,19 @@ impl RelayStore {
         self.database.read(|read| Ok(read.open_table(IDEMPOTENCY_RECORDS)?.get(key)?.map(|record| record.value().to_vec())))
     }
 
+    /// Returns the rest of each key of an idempotency record that has a prefix.
+    pub(crate) fn idempotency_keys(&self, prefix: &str) -> Result<Vec<String>, Fault> {
+        self.database.read(|read| {
+            let mut keys = Vec::new();
+            for row in read.open_table(IDEMPOTENCY_RECORDS)?.range(prefix..)? {
+                let key = row?.0;
+                let Some(rest) = key.value().strip_prefix(prefix) else { break };
+                keys.push(rest.to_owned());
+            }
+            Ok(keys)
+        })
+    }
+
     /// Returns the telemetry whose events are not all queued yet.
     pub(crate) fn telemetry(&self) -> Result<StoredTelemetry, Fault> {
         self.database.read(|read| {
@@ -212,13 +226,12 @@ impl RelayStore {
     /// Reads the events after a position, in their order.
     pub(crate) fn after(&self, position: u64, limit: BatchLimit) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
-            let (mut found, mut event_bytes, mut payload_bytes) = (Vec::new(), 0, 0);
+            let (mut found, mut event_bytes) = (Vec::new(), 0);
             for row in read.open_table(EVENTS)?.range(position + 1..)?.take(limit.events) {
                 let (position, event) = row?;
                 let event = decode(position.value(), event.value())?;
                 event_bytes += event.event.len();
-                payload_bytes += event.contents.iter().map(|it| it.content.len()).sum::<usize>();
-                if (event_bytes > limit.event_bytes || payload_bytes > limit.payload_bytes) && !found.is_empty() {
+                if event_bytes > limit.event_bytes && !found.is_empty() {
                     break;
                 }
                 found.push((position.value(), event));
@@ -253,7 +266,7 @@ fn decode(position: u64, row: &[u8]) -> Result<QueuedEvent, redb::Error> {
 mod tests {
     use super::*;
 
-    const ALL: BatchLimit = BatchLimit { events: 10, event_bytes: 1_000, payload_bytes: 1_000 };
+    const ALL: BatchLimit = BatchLimit { events: 10, event_bytes: 1_000 };
 
     fn event(text: &str) -> WriteOp {
         WriteOp::event(&QueuedEvent { event: text.to_owned().into(), ..Default::default() })

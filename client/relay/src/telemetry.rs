@@ -3,9 +3,11 @@
 //! Invariants: a document stays on disk until everything in it is recorded. Events are written atomically with the markers that say they
 //! were emitted.
 
+mod content;
+mod spool;
+
 use std::{
-    collections::{BTreeSet, HashMap},
-    path::Path,
+    collections::{BTreeSet, HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -13,20 +15,22 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use bytes::Bytes;
 use proofline_proto::v1::{self, event::Body};
 use proofline_traces::{
-    DocumentError, EmitMarker, ExporterId, FlushOutput, InputPosition, KnownIdentity, ParsedDocument, Pseudonyms, Span, SpanBuffer,
-    SpanTimeouts, ToolMap, TraceSource, read_json, read_protobuf, read_senders,
+    EmitMarker, EventContent, ExporterId, FlushOutput, InputPosition, KnownIdentity, Pseudonyms, Span, SpanBuffer, SpanTimeouts, ToolMap,
+    TraceSource, read_json, read_senders,
 };
-use prost::Message as _;
 use tokio::sync::mpsc;
 
+use self::spool::SpooledDocument;
+pub(crate) use self::spool::{DocumentKeys, OtlpEncoding, RejectedRecords};
 use crate::{
-    caller::{Caller, has},
+    caller::Caller,
     config::{TenantConfig, tools},
-    email_redaction::EmailRedactor,
+    content::TenantContent,
+    directory::TenantDirectory,
     event::{PROTOCOL, QueuedEvent, now_s},
     fault::Fault,
     progress::DeliveryProgress,
@@ -43,42 +47,6 @@ const DUPLICATE_WAIT_S: u64 = 10;
 /// A run may end hours after the calls in it.
 const LINK_WAIT_S: u64 = 86_400;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The encoding of an OTLP document.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OtlpEncoding {
-    Json,
-    Protobuf,
-}
-
-/// A telemetry document on disk, with its caller's configuration at the time.
-#[derive(Clone, PartialEq, prost::Message)]
-struct SpooledDocument {
-    #[prost(string, tag = "1")]
-    caller: String,
-    #[prost(string, optional, tag = "2")]
-    person: Option<String>,
-    #[prost(string, tag = "3")]
-    issuer: String,
-    #[prost(string, optional, tag = "4")]
-    agent: Option<String>,
-    /// The agents that it may name.
-    #[prost(string, repeated, tag = "5")]
-    agents: Vec<String>,
-    #[prost(bool, tag = "6")]
-    is_json: bool,
-    #[prost(uint64, tag = "7")]
-    received_s: u64,
-    #[prost(bytes = "bytes", tag = "8")]
-    body: Bytes,
-}
-
-/// How many records of a document were rejected, and why.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RejectedRecords {
-    pub(crate) count: u64,
-    pub(crate) why: String,
-}
 
 /// One message from the receiver to the recorder.
 struct Arrival {
@@ -114,6 +82,7 @@ pub(crate) struct TelemetryCounters {
 pub(crate) struct TelemetryReceiver {
     next: AtomicU64,
     arrived: mpsc::Sender<Arrival>,
+    keys: Arc<DocumentKeys>,
     pub(crate) counts: Arc<TelemetryCounters>,
 }
 
@@ -126,8 +95,16 @@ pub(crate) struct TelemetryRecorder {
     monitors: HashMap<String, SessionMonitor>,
     config: TenantConfig,
     tools: ToolMap,
-    addresses: EmailRedactor,
+    /// Documents that cannot be decrypted, and are still on disk.
+    lost: Vec<u64>,
+    stores: TelemetryStores,
+}
+
+/// Where recorded telemetry goes.
+struct TelemetryStores {
     records: Arc<RelayStore>,
+    content: TenantContent,
+    keys: Arc<DocumentKeys>,
 }
 
 /// One caller's mapping settings and buffered spans.
@@ -136,51 +113,10 @@ struct CallerTelemetry {
     live: SpanBuffer,
 }
 
-impl SpooledDocument {
-    fn new(caller: &Caller, form: OtlpEncoding, body: Bytes) -> Self {
-        Self {
-            caller: caller.name().to_owned(),
-            person: caller.default_subject().map(str::to_owned),
-            issuer: caller.issuer().to_owned(),
-            agent: caller.only_agent().map(str::to_owned),
-            agents: caller.agents().to_vec(),
-            is_json: form == OtlpEncoding::Json,
-            received_s: now_s(),
-            body,
-        }
-    }
-
-    /// Reads the spans whose agents the caller may name, and who sent them.
-    fn read(&self) -> Result<(Vec<Span>, BTreeSet<ExporterId>, RejectedRecords), DocumentError> {
-        let ParsedDocument { spans, troubles, instances, .. } = match self.is_json {
-            true => read_json(&String::from_utf8_lossy(&self.body), InputPosition::default())?,
-            false => read_protobuf(&self.body, InputPosition::default())?,
-        };
-        let why = troubles.first().map(|it| format!("{}: {}", it.span, it.fault)).unwrap_or_default();
-        let mut refused = RejectedRecords { count: troubles.len() as u64, why };
-        let is_own = |mut span: Span| {
-            if self.agent.is_some() {
-                span.forget_service();
-            }
-            span
-        };
-        let may_say = |span: &Span| {
-            let acts_as_own = self.agent.is_some() && span.sub_agent().is_some();
-            let foreign = span.agent().filter(|agent| !acts_as_own && !has(&self.agents, agent));
-            if let Some(agent) = &foreign {
-                refused.count += 1;
-                refused.why = format!("caller {:?} may not name the agent {agent:?}: `agents` in the relay's configuration", self.caller);
-            }
-            foreign.is_none()
-        };
-        let spans = spans.into_iter().map(is_own).filter(may_say).collect();
-        Ok((spans, instances, refused))
-    }
-}
-
 impl TelemetryReceiver {
     /// Resumes from the state on disk.
-    pub(crate) fn open(config: &TenantConfig, directory: &Path, records: &Arc<RelayStore>) -> Result<(Self, TelemetryRecorder)> {
+    pub(crate) fn open(config: &TenantConfig, directory: &TenantDirectory, records: &Arc<RelayStore>) -> Result<(Self, TelemetryRecorder)> {
+        let keys = Arc::clone(&directory.document_keys);
         let (sender, arrived) = mpsc::channel(QUEUE_CAPACITY);
         let counts = Arc::new(TelemetryCounters::default());
         let mut recorder = TelemetryRecorder {
@@ -190,13 +126,18 @@ impl TelemetryReceiver {
             monitors: HashMap::new(),
             config: config.clone(),
             tools: tools(config)?,
-            addresses: EmailRedactor::open(&directory.join("pseudonym.key"))?,
-            records: Arc::clone(records),
+            lost: Vec::new(),
+            stores: TelemetryStores { records: Arc::clone(records), content: directory.content.clone(), keys: Arc::clone(&keys) },
         };
         let store::StoredTelemetry { documents, marks, watches } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
+        keys.retain(&documents.iter().map(|(number, _)| *number).collect());
         for (number, document) in documents {
-            let heard = SpooledDocument::decode(document.as_slice()).context("a document of telemetry is damaged")?;
+            let Some(heard) = keys.unseal(number, &document)? else {
+                tracing::error!(number, "a document of telemetry is lost: its key is missing from `telemetry-keys`");
+                recorder.lost.push(number);
+                continue;
+            };
             let (spans, from, _) = heard.read()?;
             recorder.ingest(Arrival {
                 caller: heard.caller.clone(),
@@ -216,7 +157,7 @@ impl TelemetryReceiver {
             let Some((caller, key)) = split_key(&key) else { continue };
             recorder.monitors.entry(String::from_utf8_lossy(caller).into_owned()).or_default().restore(key, &value);
         }
-        Ok((Self { next: AtomicU64::new(next), arrived: sender, counts }, recorder))
+        Ok((Self { next: AtomicU64::new(next), arrived: sender, keys, counts }, recorder))
     }
 
     /// Takes note of the processes that send metrics. What they measure is dropped.
@@ -260,21 +201,27 @@ impl TelemetryReceiver {
         // One document may be larger than a small queue.
         records.check_queue(1)?;
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        records.write(vec![WriteOp::Document(number, heard.encode_to_vec())]).await?;
+        let spooling = async {
+            let disk_fault = |error: std::io::Error| Fault::from_disk_error(&error, Some(error.kind()));
+            let row = self.keys.seal(number, &heard).map_err(disk_fault)?;
+            self.keys.sync_key(number).await.map_err(disk_fault)?;
+            records.write(vec![WriteOp::Document(number, row)]).await
+        };
+        spooling.await.inspect_err(|_| self.keys.destroy(number))?;
         self.note(caller, from, TelemetryInput::Spans(number, SpooledDocument { body: Bytes::new(), ..heard }, spans)).await;
         Ok(refused)
     }
 }
 
 /// Queues the events of all telemetry on the disk now, without waiting for further spans.
-pub(crate) async fn drain(config: &TenantConfig, directory: &Path, records: &Arc<RelayStore>) -> Result<()> {
+pub(crate) async fn drain(config: &TenantConfig, directory: &TenantDirectory, records: &Arc<RelayStore>) -> Result<()> {
     let (_, mut recorder) = TelemetryReceiver::open(config, directory, records)?;
     for (caller, speaker) in &mut recorder.callers {
         let mut has_more = true;
         while has_more {
             let taken = speaker.live.take(&speaker.source, now_s(), SpanTimeouts { others_s: 0, agent_s: 0, link_s: 0 }, true);
             has_more = taken.has_more;
-            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new(), &recorder.addresses).write(records).await?;
+            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new()).write(&recorder.stores).await?;
         }
     }
     Ok(())
@@ -283,6 +230,7 @@ pub(crate) async fn drain(config: &TenantConfig, directory: &Path, records: &Arc
 impl TelemetryRecorder {
     /// Queues events as they become due, passes them to `queued`, and never returns. The next start records what is left.
     pub(crate) async fn run(mut self, progress: Arc<DeliveryProgress>, queued: impl Fn(&[v1::Event])) {
+        self.stores.records.write_best_effort(self.lost.drain(..).map(WriteOp::RemoveDocument).collect()).await;
         let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -329,7 +277,7 @@ impl TelemetryRecorder {
             link_s: LINK_WAIT_S,
         };
         // Half of the queue's capacity is reserved for events.
-        let (now, is_tight) = (now_s(), self.records.is_half_full());
+        let (now, is_tight) = (now_s(), self.stores.records.is_half_full());
         let (mut unnamed, mut watched, mut has_more) = (0, 0, false);
         for (caller, watching) in &mut self.monitors {
             let taken = self.callers.get_mut(caller).map(|speaker| {
@@ -344,8 +292,8 @@ impl TelemetryRecorder {
             let (said, kept) = watching.due_reports(caller, now, self.config.silent_after_s, is_refused);
             watched += watching.len();
             let words = said.into_iter().map(|said| coverage_event(said, caller, &self.config)).collect();
-            let batch = TelemetryBatch::new(caller, taken, words, kept, &self.addresses);
-            while let Err(fault) = batch.write(&self.records).await {
+            let mut batch = TelemetryBatch::new(caller, taken, words, kept);
+            while let Err(fault) = batch.write(&self.stores).await {
                 tracing::warn!(caller, "telemetry waits for the disk: {fault}");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -381,23 +329,33 @@ fn coverage_event(report: CoverageReport, caller: &str, config: &TenantConfig) -
 /// Events of one caller's telemetry, with the markers that say they were emitted.
 struct TelemetryBatch<'a> {
     caller: &'a str,
+    /// The events that are still to be filtered, with their content.
+    mapped: VecDeque<(v1::Event, Vec<EventContent>)>,
     events: Vec<v1::Event>,
     output: FlushOutput,
     state_updates: Vec<StateUpdate>,
 }
 
 impl<'a> TelemetryBatch<'a> {
-    fn new(caller: &'a str, mut taken: FlushOutput, words: Vec<v1::Event>, kept: Vec<StateUpdate>, addresses: &EmailRedactor) -> Self {
+    fn new(caller: &'a str, mut taken: FlushOutput, words: Vec<v1::Event>, kept: Vec<StateUpdate>) -> Self {
         for trouble in &taken.troubles {
             tracing::warn!(caller, span = trouble.span, "cannot record telemetry: {}", trouble.fault);
         }
-        let events = std::mem::take(&mut taken.events).into_iter().map(|it| it.event).chain(words);
-        let hide = |event| addresses.redact(event).inspect_err(|error| tracing::warn!(caller, "cannot record telemetry: {error:#}")).ok();
-        Self { caller, events: events.filter_map(hide).collect(), output: taken, state_updates: kept }
+        let mapped = std::mem::take(&mut taken.events).into_iter().map(|it| (it.event, it.content));
+        let mapped = mapped.chain(words.into_iter().map(|event| (event, Vec::new()))).collect();
+        Self { caller, mapped, events: Vec::new(), output: taken, state_updates: kept }
     }
 
-    async fn write(&self, records: &RelayStore) -> Result<(), Fault> {
-        let Self { caller, events, output: taken, state_updates: kept } = self;
+    /// After a failure, a retry continues where this call stopped.
+    async fn write(&mut self, stores: &TelemetryStores) -> Result<(), Fault> {
+        while let Some((event, parts)) = self.mapped.front() {
+            self.events.extend(content::prepare(event.clone(), parts, self.caller, &stores.content, &stores.records)?);
+            self.mapped.pop_front();
+        }
+        let Self { caller, events, output: taken, state_updates: kept, .. } = &*self;
+        if events.iter().any(|event| !event.payloads.is_empty()) {
+            stores.content.queue.sync().await.map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
+        }
         let marks = taken.marks.iter().map(|mark| {
             let (key, value) = mark.to_bytes();
             WriteOp::Mark(prefixed_key(caller, &key), value)
@@ -410,7 +368,11 @@ impl<'a> TelemetryBatch<'a> {
         let done = taken.traces.iter().map(unmark).chain(taken.documents.iter().map(|number| WriteOp::RemoveDocument(*number)));
         let watches = kept.iter().map(|(key, value)| WriteOp::Watch(prefixed_key(caller, key), value.clone()));
         let writes: Vec<_> = events.chain(marks).chain(watches).chain(done).collect();
-        if writes.is_empty() { Ok(()) } else { records.write(writes).await }
+        if !writes.is_empty() {
+            stores.records.write(writes).await?;
+        }
+        taken.documents.iter().for_each(|number| stores.keys.destroy(*number));
+        Ok(())
     }
 }
 

@@ -1,7 +1,6 @@
 //! One tenant: its collector registration, its state and its background tasks.
 
 use std::{
-    path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -14,8 +13,9 @@ use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{TenantConfig, tools},
+    config::{Config, TenantConfig, tools},
     containment::ContainmentCache,
+    content::TenantContent,
     directory::TenantDirectory,
     event::QueuedEvent,
     fault::{Fault, FaultCause},
@@ -23,13 +23,16 @@ use crate::{
     identity::IdentityTeamClient,
     open_requests::OpenRequests,
     progress::DeliveryProgress,
+    prompts::PromptLocks,
     staleness::StalenessCheck,
     store::{RelayStore, WriteOp},
     telemetry::TelemetryReceiver,
+    upgrade::LegacyApprovals,
 };
 
 /// How long shutdown waits for in-flight work.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+const CONTENT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a relay that was taken over stays to say so: callers, health checks and one scrape of the metrics get the cause.
 const STALE_LINGERS: Duration = Duration::from_secs(15);
 
@@ -46,6 +49,9 @@ pub(crate) struct Tenant {
     pub(crate) store: Arc<RelayStore>,
     pub(crate) progress: Arc<DeliveryProgress>,
     pub(crate) containments: Arc<ContainmentCache>,
+    pub(crate) content: TenantContent,
+    pub(crate) prompt_locks: PromptLocks,
+    pub(crate) legacy_approvals: LegacyApprovals,
     pub(crate) requests: OpenRequests,
     pub(crate) identity_team: Option<IdentityTeamClient>,
     pub(crate) telemetry: TelemetryReceiver,
@@ -56,16 +62,18 @@ pub(crate) struct Tenant {
 
 impl Tenant {
     /// Opens the journals, and begins to send what is left. `stop` ends it, and is cancelled when it has to end.
-    pub(crate) fn open(config: &TenantConfig, data_dir: &Path, stop: &CancellationToken) -> Result<Arc<Self>> {
-        let directory = TenantDirectory::open(config, data_dir)?;
+    pub(crate) async fn open(config: &TenantConfig, relay: &Config, stop: &CancellationToken) -> Result<Arc<Self>> {
+        let directory = TenantDirectory::open(config, relay)?;
         let collector = directory.open_lane(0)?;
-        let records = directory.open_store(&collector)?;
+        let records = directory.open_store(&collector).await?;
         let staleness = StalenessCheck::prepare(&directory, &collector, &records)?;
         let (client, signer) = (&directory.client, &directory.signer);
-        let forwarder = Forwarder::new(collector, client.clone(), Arc::clone(&records), staleness)?;
+        let forwarder = Forwarder::new(collector, client.clone(), directory.content.clone(), Arc::clone(&records), staleness)?;
         let (progress, is_admitted, containments) = (forwarder.progress(), forwarder.is_admitted(), Arc::default());
-        let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted)?;
-        let (telemetry, teller) = TelemetryReceiver::open(config, &directory.path, &records)?;
+        let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted, |lane| {
+            directory.content.configure(lane)
+        })?;
+        let (telemetry, teller) = TelemetryReceiver::open(config, &directory, &records)?;
 
         let tenant = Arc::new(Self {
             id: config.id.clone(),
@@ -75,7 +83,10 @@ impl Tenant {
             client: client.clone(),
             collector_id: signer.name().collector_id.clone(),
             proposer,
+            legacy_approvals: LegacyApprovals::load(&records)?,
             store: records,
+            content: directory.content.clone(),
+            prompt_locks: PromptLocks::default(),
             progress,
             containments,
             requests: OpenRequests::default(),
@@ -130,7 +141,7 @@ impl Tenant {
         self.store.check_queue(bytes)
     }
 
-    /// Queues events without payloads, in one write with `more`. On return: all of it is on the disk.
+    /// Queues events, in one write with `more`. On return: all of it is on the disk.
     pub(crate) async fn enqueue(&self, events: &[v1::Event], more: Vec<WriteOp>) -> Result<(), Fault> {
         self.store.write(events.iter().map(|event| WriteOp::event(&QueuedEvent::new(event))).chain(more).collect()).await?;
         self.note_queued(events);
@@ -166,6 +177,10 @@ impl Tenant {
         if !matches!(tokio::time::timeout(SHUTDOWN_TIMEOUT, self.proposer.clone().close()).await, Ok(Ok(()))) {
             tracing::warn!(tenant = self.id, "some events are not in the ledger yet; the next start sends them");
         }
+        if !matches!(tokio::time::timeout(CONTENT_SHUTDOWN_TIMEOUT, self.content.queue.flush()).await, Ok(())) {
+            tracing::warn!(tenant = self.id, "some content is not in the ledger yet; the next start sends it");
+        }
+        self.content.queue.sync().await.with_context(|| format!("tenant {:?}: cannot write its content", self.id))?;
         Ok(())
     }
 }

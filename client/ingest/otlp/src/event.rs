@@ -50,6 +50,7 @@ pub struct KnownIdentity {
 pub struct EventContent {
     /// What the GenAI conventions call it.
     pub name: &'static str,
+    /// The arguments of an intent that has a digest are the exact text that the digest is of.
     pub text: String,
 }
 
@@ -271,6 +272,7 @@ impl<'a> TraceMapper<'a> {
             Some(SpanRole::Agent | SpanRole::Workflow) => self.run(at, span, scope),
             Some(SpanRole::ModelCall) => vec![bodies::model_call(span, scope)],
             Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
+            Some(SpanRole::Plan) if span.signal == Signal::Log => bodies::prompt(span, scope).into_iter().collect(),
             Some(SpanRole::Plan) => vec![bodies::plan(span, scope)],
             Some(SpanRole::AgentMade) => one(Body::AgentSeen(v1::AgentSeen { description: span.text_or_empty(Field::AgentDescription) })),
             Some(SpanRole::Retrieval) => vec![bodies::retrieval(span, scope)],

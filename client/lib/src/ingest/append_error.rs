@@ -8,6 +8,7 @@ use crate::{
         journal::JournalError,
         lane::{EVENT_BYTES_MAX, Epoch, LaneError, Sequence},
     },
+    privacy::PrivacyError,
 };
 
 /// An error appending events. Events already in the journal stay there, and are sent the next time the collector is used.
@@ -76,6 +77,18 @@ pub enum AppendError {
         /// Sequence in the receipt.
         sequence: u64,
     },
+}
+
+/// A key file counts as one of the journal's files.
+impl From<PrivacyError> for AppendError {
+    fn from(error: PrivacyError) -> Self {
+        let (path, source) = match error {
+            PrivacyError::Call(error) => return Self::Call(error),
+            PrivacyError::KeyFile { path, source } => (path, source),
+            other => ("the privacy filter's keys".into(), std::io::Error::other(other)),
+        };
+        Self::Journal(JournalError::File { path, source })
+    }
 }
 
 impl AppendError {

@@ -4,11 +4,12 @@
 //! before it is sent, and a chain position is never signed twice with different content. Each process starts a new epoch, which the ledger
 //! assigns, so even a journal restored from a copy never signs a position twice. The new epoch fences the earlier ones. Their
 //! unacknowledged batches are retried byte for byte, and the ledger then either has a batch or proves that it never will. Only in that case
-//! are its events signed again. A permanently refused batch is handled the same way, by leaving its epoch. The collector does not decide
-//! the content of events.
+//! are its events signed again. A permanently refused batch is handled the same way, by leaving its epoch. Events pass the privacy filter
+//! before they are signed.
 
 mod delivery;
 mod draft;
+mod filtering;
 mod foreign_outcomes;
 mod migration;
 mod ownership;
@@ -28,10 +29,12 @@ use crate::{
     connection::{client::Client, fault::Fault, retry::CallError},
     ingest::{
         append_error::AppendError,
+        content::ContentQueue,
         journal::{BatchStatus, Journal, JournalError, SourceOffset, Submission},
         lane::{ChainPosition, EVENT_BYTES_MAX, Epoch, LaneSigner},
         source::SourceEvent,
     },
+    privacy::Privacy,
 };
 use draft::DraftBatch;
 use migration::LogMigration;
@@ -40,8 +43,8 @@ use pipeline::Pipeline;
 
 pub use foreign_outcomes::is_outcome_redundant;
 pub use ownership::JournalBacklog;
-pub use proposals::AllowedAction;
 pub(crate) use proposals::unix_s;
+pub use proposals::{AllowedAction, outcome_event};
 
 /// Maximum number of unacknowledged batches in a pipeline.
 const WINDOW: usize = 32;
@@ -103,6 +106,8 @@ pub struct Collector {
     ownership: Ownership,
     /// Allowed intents for which a copy of the journal has logged UNKNOWN or CANCELLED, and whose callers may still report.
     given_up_elsewhere: BTreeSet<Submission>,
+    privacy: Option<Privacy>,
+    content: Option<ContentQueue>,
 }
 
 impl Collector {
@@ -116,6 +121,8 @@ impl Collector {
         let since = journal.state().next_submission();
         let (untold, permitted) = (Vec::new(), BTreeSet::new());
         Ok(Self {
+            privacy: Some(Privacy::new(&client, directory)),
+            content: None,
             client,
             signer,
             journal,
@@ -249,8 +256,9 @@ impl Collector {
         Ok(self.mark_reported(done))
     }
 
-    async fn append_all(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
+    async fn append_all(&mut self, mut events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let mut flushed = self.follow_for(&events).await?;
+        self.filter_new(&mut events).await?;
         let (batches, known) = self.batches(events)?;
         let mut appended = AppendReport { known, ..AppendReport::default() };
         flushed.extend(self.flush_all().await?);
@@ -271,9 +279,12 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`]. If the offset has changed, the events are in the journal and will be sent.
-    pub async fn append_read(&mut self, events: Vec<Bytes>, position: u64) -> Result<AppendReport, AppendError> {
+    pub async fn append_read(&mut self, mut events: Vec<Bytes>, position: u64) -> Result<AppendReport, AppendError> {
         if let Some((place, event)) = events.iter().enumerate().find(|(_, event)| event.len() > EVENT_BYTES_MAX) {
             return Err(AppendError::EventTooLarge { place, bytes: event.len() });
+        }
+        for event in &mut events {
+            self.filter(event).await?;
         }
         let flushed = self.flush_all().await?;
         let mut appended = AppendReport { earlier: [flushed.earlier, flushed.receipts].concat(), ..AppendReport::default() };
@@ -299,8 +310,9 @@ impl Collector {
         Ok(self.mark_reported(done))
     }
 
-    async fn enqueue_all(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
+    async fn enqueue_all(&mut self, mut events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let followed = self.follow_for(&events).await?;
+        self.filter_new(&mut events).await?;
         let (batches, known) = self.batches(events)?;
         let mut appended = AppendReport { known, ..followed };
         if batches.is_empty() && self.waiting() == 0 {

@@ -1,22 +1,25 @@
 //! Proposals (authorization requests sent before an action) and the ledger's verdicts on them.
 //!
-//! Invariant: only [`ProposalResult::Allowed`] carries the handle for reporting an outcome. This module makes no requests.
+//! Invariant: only [`ProposalResult::Allowed`] carries the handle for reporting an outcome.
 
 use std::time::Duration;
 
 use proofline_proto::{
     clock,
+    content::ARGUMENTS,
     v1::{self, event::Body},
 };
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
-use crate::ingest::{append_error::AppendError, payload::commit_to};
+use crate::{
+    ingest::{
+        append_error::AppendError,
+        content::{Content, ContentError, ContentPolicy, ContentQueue, PAYLOAD_BYTES_MAX},
+    },
+    privacy::Privacy,
+};
 
-/// Name under which an event commits to the arguments of a call.
-const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
-/// The ledger's size limit for a payload.
-const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Default timeout of a proposal: longer than an election.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -43,6 +46,15 @@ pub enum ProposeError {
     Append(#[from] AppendError),
 }
 
+impl From<ContentError> for ProposeError {
+    fn from(error: ContentError) -> Self {
+        match error {
+            ContentError::Key(error) => Self::Append(error.into()),
+            ContentError::NoRandomness(error) => Self::NoRandomness(error),
+        }
+    }
+}
+
 impl ProposeError {
     /// Returns whether a retry of the same proposal may get a verdict without intervention.
     #[must_use]
@@ -59,18 +71,35 @@ impl ProposeError {
 #[derive(Clone, Debug)]
 pub struct Proposal {
     event: v1::Event,
-    pub(crate) arguments: Option<Arguments>,
+    /// The arguments as the caller gave them, until the privacy filter has bound them.
+    exact_arguments: Option<ExactArguments>,
+    pub(crate) arguments: Option<Content>,
+    storage: ArgumentStorage,
+    pub(crate) caller: String,
+    /// Whether the privacy filter is still to see more than the names of the session.
+    needs_filter: bool,
     pub(crate) within: Duration,
     pub(crate) approval_timeout: Duration,
     pub(crate) outcome_timeout: Duration,
 }
 
-/// The content and salt of a commitment.
-#[derive(Clone, Debug)]
-pub(crate) struct Arguments {
-    pub(crate) digest: Vec<u8>,
-    pub(crate) salt: [u8; 32],
-    pub(crate) text: String,
+/// When a [`ContentQueue`] stores the arguments of a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArgumentStorage {
+    /// Whatever the verdict.
+    Always,
+    /// Only if the call needs approval.
+    ForApproval,
+}
+
+#[derive(Clone)]
+struct ExactArguments(String);
+
+/// Omits the text, which is not redacted.
+impl std::fmt::Debug for ExactArguments {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{} bytes", self.0.len())
+    }
 }
 
 impl Proposal {
@@ -82,11 +111,22 @@ impl Proposal {
         if !matches!(event.body, Some(Body::ActionIntent(_))) {
             return Err(ProposeError::NotAnIntent);
         }
-        Ok(Self { event, arguments: None, within: DEFAULT_TIMEOUT, approval_timeout: Duration::ZERO, outcome_timeout: Duration::ZERO })
+        Ok(Self {
+            event,
+            exact_arguments: None,
+            arguments: None,
+            storage: ArgumentStorage::Always,
+            caller: String::new(),
+            needs_filter: true,
+            within: DEFAULT_TIMEOUT,
+            approval_timeout: Duration::ZERO,
+            outcome_timeout: Duration::ZERO,
+        })
     }
 
-    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. While an approval is pending, the ledger
-    /// stores the text as a payload for the approver to read. That needs a text of at most 1 MiB, and an initiator, who may have it erased.
+    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. The privacy filter keys their
+    /// digest and redacts them, as [`ContentPolicy::bind_arguments`] describes. They are stored as a payload if the call needs approval, and
+    /// with a [`ContentQueue`] for every call. That needs an initiator, who may have them erased.
     ///
     /// # Errors
     /// [`ProposeError::NoRandomness`].
@@ -98,12 +138,24 @@ impl Proposal {
         if text.len() <= PAYLOAD_BYTES_MAX && initiator.is_some_and(|initiator| !initiator.subject.is_empty()) {
             let mut salt = [0; 32];
             getrandom::fill(&mut salt).map_err(ProposeError::NoRandomness)?;
-            let commitment = commit_to(ARGUMENTS, "application/json", &salt, text.as_bytes());
-            self.arguments = Some(Arguments { digest: commitment.digest.clone(), salt, text: text.to_owned() });
+            let content = Content::verbatim(ARGUMENTS, "application/json", salt, text.into());
             self.event.payloads.retain(|known| known.name != ARGUMENTS);
-            self.event.payloads.push(commitment);
+            self.event.payloads.push(content.commitment.clone());
+            self.arguments = Some(content);
         }
-        Ok(self)
+        Ok(Self { exact_arguments: Some(ExactArguments(text.to_owned())), ..self })
+    }
+
+    /// For a caller that has applied [`Privacy::filter`] and [`ContentPolicy::bind_arguments`] itself, and passes what the latter returned.
+    #[must_use]
+    pub fn filtered(self, arguments: Option<Content>) -> Self {
+        Self { exact_arguments: None, arguments, needs_filter: false, ..self }
+    }
+
+    /// Says whose share of the [`ContentQueue`] the arguments use, and when they are stored.
+    #[must_use]
+    pub fn stored_for(self, caller: &str, storage: ArgumentStorage) -> Self {
+        Self { caller: caller.to_owned(), storage, ..self }
     }
 
     /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more than one second.
@@ -124,9 +176,28 @@ impl Proposal {
         Self { outcome_timeout: within, ..self }
     }
 
-    /// Returns the event for a new attempt.
-    pub(crate) fn event(&self) -> v1::Event {
-        observed_now(self.event.clone())
+    /// Applies the privacy filter, within the proposal's timeout.
+    pub(crate) async fn filter(&self, privacy: Option<&Privacy>, collector_id: &str) -> Result<Self, ProposeError> {
+        let mut filtered = self.clone();
+        let Some(privacy) = privacy else { return Ok(filtered) };
+        if self.needs_filter {
+            privacy.filter(&mut filtered.event).map_err(AppendError::from)?;
+        }
+        if let Some(ExactArguments(text)) = filtered.exact_arguments.take() {
+            filtered.arguments = Some(ContentPolicy::new(privacy.clone()).bind_arguments(&mut filtered.event, &text)?);
+        }
+        let naming = tokio::time::timeout(self.within, privacy.filter_names(collector_id, &mut filtered.event));
+        Box::pin(naming).await.map_err(|_| ProposeError::Late(self.within))?.map_err(AppendError::from)?;
+        Ok(filtered)
+    }
+
+    /// Returns the event for a new attempt, and queues the arguments for its entry.
+    pub(crate) fn attempt(&self, queue: Option<&ContentQueue>) -> v1::Event {
+        let mut event = observed_now(self.event.clone());
+        if let (Some(queue), Some(arguments), ArgumentStorage::Always) = (queue, &self.arguments, self.storage) {
+            queue.attach(&self.caller, &mut event, arguments.clone());
+        }
+        event
     }
 }
 

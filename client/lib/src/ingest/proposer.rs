@@ -37,6 +37,7 @@ use crate::{
         lane::{LANES, LaneSigner},
         proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError},
     },
+    privacy::Privacy,
 };
 
 /// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome while no node responds.
@@ -54,6 +55,9 @@ pub struct Proposer(Arc<LanePool>);
 struct LanePool {
     client: Client,
     collector_id: String,
+    privacy: Option<Privacy>,
+    /// Whether the lanes have a content queue, which then uploads the arguments for approvers.
+    has_content_queue: bool,
     all: Vec<Arc<Lane>>,
     free: Mutex<VecDeque<Arc<Lane>>>,
     /// One permit for each free lane.
@@ -71,6 +75,13 @@ struct Lane {
 /// Receives the result of the first attempt to deliver an outcome.
 type FirstAttemptSender = oneshot::Sender<Result<(), AppendError>>;
 
+/// An outcome on its way to the journal.
+struct PendingOutcome {
+    intent: Submission,
+    outcome: v1::ActionOutcome,
+    payloads: Vec<v1::Commitment>,
+}
+
 /// A lane leased for one proposal. It returns to the pool on drop.
 struct LaneLease {
     lane: Arc<Lane>,
@@ -84,6 +95,7 @@ pub struct Permit {
     lane: Arc<Lane>,
     submission: Submission,
     decided: ProposalDecision,
+    payloads: Vec<v1::Commitment>,
     /// The status to report on drop.
     status_on_drop: Option<OutcomeStatus>,
 }
@@ -97,9 +109,24 @@ impl Proposer {
     /// # Errors
     /// [`ProposeError::NoLaneFree`], or that of a journal.
     pub fn open(client: &Client, signer: &LaneSigner, directory: &Path, lanes: usize) -> Result<Self, ProposeError> {
+        Self::open_with(client, signer, directory, lanes, |collector| collector)
+    }
+
+    /// Like [`Self::open`], and passes each lane's collector through `configure`: for [`Collector::with_content`],
+    /// [`Collector::with_privacy`] or [`Collector::without_privacy_filter`].
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_with(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+        configure: impl Fn(Collector) -> Collector,
+    ) -> Result<Self, ProposeError> {
         Self::take(client, signer, directory, lanes, |collector| {
             // Another process is to report, and needs the lane for it.
-            (!collector.awaits_a_report()).then(|| (collector, Vec::new()))
+            (!collector.awaits_a_report()).then(|| (configure(collector), Vec::new()))
         })
         .map(|(proposer, _)| proposer)
     }
@@ -123,6 +150,7 @@ impl Proposer {
 
     /// As [`Self::resume`], for a process that must first make sure that `directory` is no stale copy: no lane is opened until
     /// `is_granted` is true. It also returns the intents whose time for a report is over, since the caller may have stored their outcomes.
+    /// `configure` is as for [`Self::open_with`].
     ///
     /// # Errors
     /// As for [`Self::open`].
@@ -132,10 +160,11 @@ impl Proposer {
         directory: &Path,
         lanes: usize,
         is_granted: &watch::Receiver<bool>,
+        configure: impl Fn(Collector) -> Collector,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         Self::take(client, signer, directory, lanes, |mut collector| {
             let left = collector.adopt_intents(0);
-            Some((collector.once_granted(is_granted.clone()), left))
+            Some((configure(collector).once_granted(is_granted.clone()), left))
         })
     }
 
@@ -149,6 +178,8 @@ impl Proposer {
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         let client = client.with_retry(RETRY);
         let (mut idle, mut owing, mut permits) = (Vec::new(), Vec::new(), Vec::new());
+        let default_privacy = Privacy::new(&client, directory);
+        let (mut privacy, mut has_content_queue) = (None, false);
         for number in (1..LANES).rev() {
             let path = directory.join(format!("lane-{number}"));
             let has_enough = idle.len() + owing.len() >= lanes;
@@ -156,11 +187,12 @@ impl Proposer {
                 continue;
             }
             let collector = match Collector::open(client.clone(), signer.on_lane(number), &path) {
-                Ok(collector) => collector,
+                Ok(collector) => collector.with_privacy(default_privacy.clone()),
                 Err(JournalError::InUse { .. }) => continue,
                 Err(error) => return Err(AppendError::from(error).into()),
             };
             let Some((collector, left)) = adopt(collector) else { continue };
+            (privacy, has_content_queue) = (collector.privacy().cloned(), collector.content().is_some());
             let owes = collector.has_backlog();
             if has_enough && left.is_empty() && !owes {
                 continue;
@@ -178,7 +210,15 @@ impl Proposer {
             return Err(ProposeError::NoLaneFree(Duration::ZERO));
         }
         let collector_id = signer.name().collector_id.clone();
-        let lanes = Arc::new(LanePool { client, collector_id, all, free: Mutex::default(), available: Semaphore::new(0) });
+        let lanes = Arc::new(LanePool {
+            client,
+            collector_id,
+            privacy,
+            has_content_queue,
+            all,
+            free: Mutex::default(),
+            available: Semaphore::new(0),
+        });
         for lane in idle {
             drop(LaneLease { lane, pool: Arc::clone(&lanes) });
         }
@@ -196,6 +236,7 @@ impl Proposer {
     pub async fn propose(&self, proposal: &Proposal) -> Result<ProposalResult<Permit>, ProposeError> {
         let approval_deadline = Instant::now() + proposal.approval_timeout;
         let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF);
+        let proposal = &proposal.filter(self.0.privacy.as_ref(), &self.0.collector_id).await?;
         loop {
             // A separate task, so that a caller that cancels leaves nothing half done.
             let asking = tokio::spawn(propose_on_free_lane(Arc::clone(&self.0), proposal.clone(), until));
@@ -253,6 +294,7 @@ async fn propose_on_free_lane(lanes: Arc<LanePool>, proposal: Proposal, until: I
             lane: Arc::clone(&turn.lane),
             submission: allowed.submission,
             decided: allowed.decided,
+            payloads: Vec::new(),
             status_on_drop: Some(OutcomeStatus::Cancelled),
         })),
         Err(error) => {
@@ -282,7 +324,7 @@ impl LanePool {
             // An action without known arguments, or in a session without an initiator, cannot be approved.
             return false;
         }
-        let mut are_kept = false;
+        let mut are_kept = self.has_content_queue;
         loop {
             are_kept = are_kept || self.upload_arguments(decided.index, proposal).await;
             let left = until.saturating_duration_since(Instant::now());
@@ -308,9 +350,9 @@ impl LanePool {
         let request = v1::PutPayloadRequest {
             collector_id: self.collector_id.clone(),
             index,
-            digest: arguments.digest.clone(),
+            digest: arguments.commitment.digest.clone(),
             salt: arguments.salt.to_vec(),
-            content: arguments.text.clone().into_bytes(),
+            content: arguments.bytes.clone(),
         };
         let client = self.client.with_retry(RetryPolicy { within: UPLOAD_TIMEOUT, attempt: UPLOAD_TIMEOUT });
         match client.put_payload(request).await {
@@ -359,7 +401,7 @@ impl Lane {
     }
 
     /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
-    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), first_attempt: Option<FirstAttemptSender>) {
+    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: PendingOutcome, first_attempt: Option<FirstAttemptSender>) {
         self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
         let lane = Arc::clone(self);
         runtime.spawn(async move {
@@ -371,11 +413,7 @@ impl Lane {
 
     /// Retries until the outcome and all pending batches are in the log. Sends the result of the first attempt to the caller. Returns false
     /// if it leaves a backlog for the next process.
-    async fn flush_with_retry(
-        &self,
-        mut outcome: Option<(Submission, v1::ActionOutcome)>,
-        mut first_attempt: Option<FirstAttemptSender>,
-    ) -> bool {
+    async fn flush_with_retry(&self, mut outcome: Option<PendingOutcome>, mut first_attempt: Option<FirstAttemptSender>) -> bool {
         let mut backoff = BACKOFF;
         loop {
             let tried = self.try_flush(&mut outcome).await;
@@ -405,11 +443,11 @@ impl Lane {
         }
     }
 
-    async fn try_flush(&self, outcome: &mut Option<(Submission, v1::ActionOutcome)>) -> Result<(), AppendError> {
-        if let Some((intent, of)) = outcome {
+    async fn try_flush(&self, outcome: &mut Option<PendingOutcome>) -> Result<(), AppendError> {
+        if let Some(pending) = outcome {
             let mut collector = self.collector().await?;
             collector.take_back().await?;
-            collector.record_outcome(*intent, of).await?;
+            collector.record_outcome(pending.intent, &pending.outcome, &pending.payloads).await?;
             *outcome = None;
         }
         // The lock is released in between, so that other tasks can write their outcomes to disk.
@@ -424,6 +462,12 @@ impl Permit {
         &self.decided
     }
 
+    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`] returned for the result.
+    pub fn with_payload(mut self, commitment: v1::Commitment) -> Self {
+        self.payloads.push(commitment);
+        self
+    }
+
     /// Reports the action's outcome; `intent_event_id` is filled in. On return, it is in the log, and affects the verdicts on later
     /// proposals. It is delivered even if the caller stops waiting.
     ///
@@ -432,7 +476,7 @@ impl Permit {
     pub async fn report(mut self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
         self.status_on_drop = None;
         let (tell, first_attempt) = oneshot::channel();
-        self.lane.deliver(&Handle::current(), (self.submission, outcome), Some(tell));
+        self.lane.deliver(&Handle::current(), self.pending(outcome), Some(tell));
         first_attempt.await.unwrap_or(Err(AppendError::NotOpen))
     }
 
@@ -441,14 +485,18 @@ impl Permit {
     /// Must be called within a Tokio runtime.
     pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
         self.status_on_drop = None;
-        self.lane.deliver(&Handle::current(), (self.submission, outcome), None);
+        self.lane.deliver(&Handle::current(), self.pending(outcome), None);
     }
 
     /// The permit of an intent that was allowed before this process began. Its entry is not known any more.
     fn resumed(lane: Arc<Lane>, number: u32, submission: Submission, event: &v1::Event) -> Self {
         let receipt = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
         let decided = ProposalDecision { index: 0, lane: number, event_id: event.event_id.clone(), receipt };
-        Self { lane, submission, decided, status_on_drop: None }
+        Self { lane, submission, decided, payloads: Vec::new(), status_on_drop: None }
+    }
+
+    fn pending(&self, outcome: v1::ActionOutcome) -> PendingOutcome {
+        PendingOutcome { intent: self.submission, outcome, payloads: self.payloads.clone() }
     }
 
     /// Marks that the caller has received the verdict.
@@ -463,7 +511,7 @@ impl Drop for Permit {
         let Some(status) = self.status_on_drop else { return };
         // Without a runtime the process is about to end: then the next one reports it.
         if let Ok(runtime) = Handle::try_current() {
-            self.lane.deliver(&runtime, (self.submission, v1::ActionOutcome { status: status.into(), ..Default::default() }), None);
+            self.lane.deliver(&runtime, self.pending(v1::ActionOutcome { status: status.into(), ..Default::default() }), None);
         }
     }
 }

@@ -22,6 +22,9 @@ pub(super) struct IdempotencyRecord {
     /// Digest of what the caller reported, and the outcome that it became.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outcome: Option<(String, Vec<u8>)>,
+    /// The commitment to the result, if that is stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) result: Option<Vec<u8>>,
     /// For a request that awaits approval: what is proposed again afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) waits: Option<PendingApproval>,
@@ -29,7 +32,7 @@ pub(super) struct IdempotencyRecord {
 
 impl IdempotencyRecord {
     pub(super) fn new(fingerprint: [u8; 32], answer: AuthorizationResponse) -> Self {
-        Self { fingerprint, answer, outcome: None, waits: None }
+        Self { fingerprint, answer, outcome: None, result: None, waits: None }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -57,11 +60,17 @@ impl IdempotencyRecord {
     }
 }
 
-/// Returns the outcome that a caller reported for the authorization request that became `event`.
-pub(crate) fn stored_outcome(records: &RelayStore, event: &v1::Event) -> Result<Option<v1::ActionOutcome>, Fault> {
+/// Returns the outcome that a caller reported for the authorization request that became `event`, and the commitment to its result.
+pub(crate) fn stored_outcome(
+    records: &RelayStore,
+    event: &v1::Event,
+) -> Result<Option<(v1::ActionOutcome, Option<v1::Commitment>)>, Fault> {
     let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else { return Ok(None) };
-    let Some((_, outcome)) = IdempotencyRecord::read(records, key)?.and_then(|remembered| remembered.outcome) else { return Ok(None) };
-    v1::ActionOutcome::decode(outcome.as_slice()).map(Some).map_err(|error| unreadable(key, &error))
+    let Some(IdempotencyRecord { outcome: Some((_, outcome)), result, .. }) = IdempotencyRecord::read(records, key)? else {
+        return Ok(None);
+    };
+    let result = result.map(|result| v1::Commitment::decode(result.as_slice())).transpose().map_err(|error| unreadable(key, &error))?;
+    Ok(Some((v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?, result)))
 }
 
 fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {

@@ -1,4 +1,4 @@
-//! The hook command that agents run before and after a tool call. It forwards the hook to the relay, and fails closed if it gets no
+//! The hook command that agents run for a prompt, and before and after a tool call. It forwards the hook to the relay, and fails closed if it gets no
 //! verdict.
 
 use std::{
@@ -20,7 +20,7 @@ use crate::remote::{RelayClient, RemoteArguments};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The only exit code on which agents block a call. They show the reason to the model.
 const EXIT_BLOCK: u8 = 2;
-/// The exit code after a call: agents continue with its result, and show the reason to the user.
+/// The exit code of a hook that only reports: agents continue, and show the reason to the user.
 const EXIT_WARN: u8 = 1;
 
 /// The arguments of `proofline-relay hook`.
@@ -48,7 +48,7 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-            ExitCode::from(if is_after_call(arguments.agent, &input) { EXIT_WARN } else { EXIT_BLOCK })
+            ExitCode::from(if only_reports(arguments.agent, &input) { EXIT_WARN } else { EXIT_BLOCK })
         }
     }
 }
@@ -64,9 +64,9 @@ async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
     output.write_all(&answer).and_then(|()| output.flush()).context("standard output")
 }
 
-/// Tells whether the hook comes after its call. One that cannot be read may come before.
-fn is_after_call(agent: CodingAgent, input: &[u8]) -> bool {
+/// Tells whether the hook reports a prompt or an outcome. One that cannot be read may come before a call.
+fn only_reports(agent: CodingAgent, input: &[u8]) -> bool {
     let input: Option<Map<String, Value>> = serde_json::from_slice(input).ok();
     let event = input.as_ref().and_then(|it| it.get("hook_event_name")?.as_str());
-    event.and_then(|event| agent.phase(event)) == Some(HookPhase::After)
+    matches!(event.and_then(|event| agent.phase(event)), Some(HookPhase::Prompt | HookPhase::After))
 }

@@ -15,9 +15,10 @@ pub enum CodingAgent {
     GeminiCli,
 }
 
-/// Whether a hook runs before or after its tool call.
+/// Whether a hook reports a prompt, or runs before or after a tool call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HookPhase {
+    Prompt,
     Before,
     After,
 }
@@ -29,12 +30,20 @@ pub(super) struct HookInput {
     pub(super) session_id: String,
     /// The sub-agent that makes the call.
     pub(super) agent_id: Option<String>,
-    pub(super) tool_name: String,
+    pub(super) prompt: Option<String>,
+    /// Claude Code's id for a prompt, which its tool hooks repeat.
+    prompt_id: Option<String>,
+    /// The same in Codex.
+    turn_id: Option<String>,
+    pub(super) tool_name: Option<String>,
     #[serde(default)]
     pub(super) tool_input: Value,
     pub(super) tool_use_id: Option<String>,
     #[serde(default)]
     pub(super) tool_response: Value,
+    /// What Claude Code sends in place of the response of a call that failed.
+    #[serde(default)]
+    pub(super) error: Value,
     is_interrupt: Option<bool>,
     mcp_context: Option<McpContext>,
 }
@@ -46,6 +55,11 @@ struct McpContext {
 }
 
 impl HookInput {
+    /// Returns the id of the prompt that the hook belongs to.
+    pub(super) fn turn(&self) -> Option<String> {
+        self.prompt_id.clone().or_else(|| self.turn_id.clone())
+    }
+
     /// Returns the MCP server, where the agent names it beside the tool.
     pub(super) fn server(&self) -> &str {
         self.mcp_context.as_ref().map_or("", |of| of.server_name.as_str())
@@ -68,6 +82,7 @@ impl CodingAgent {
 
     pub(super) fn phase(self, event: &str) -> Option<HookPhase> {
         match (self, event) {
+            (Self::ClaudeCode | Self::Codex, "UserPromptSubmit") | (Self::GeminiCli, "BeforeAgent") => Some(HookPhase::Prompt),
             (Self::ClaudeCode | Self::Codex, "PreToolUse") | (Self::GeminiCli, "BeforeTool") => Some(HookPhase::Before),
             (Self::ClaudeCode | Self::Codex, "PostToolUse") | (Self::ClaudeCode, "PostToolUseFailure") | (Self::GeminiCli, "AfterTool") => {
                 Some(HookPhase::After)

@@ -102,8 +102,8 @@ fn claude_code(address: Option<&str>, command: &str) -> String {
     if let Some(members) = before.as_object_mut() {
         members.insert("onFailure".to_owned(), "block".into());
     }
-    let after = hook(command);
-    let hooks = json!({ "PreToolUse": group(&before), "PostToolUse": group(&after), "PostToolUseFailure": group(&after) });
+    let report = group(&hook(command));
+    let hooks = json!({ "UserPromptSubmit": report, "PreToolUse": group(&before), "PostToolUse": report, "PostToolUseFailure": report });
     pretty(&json!({ "hooks": hooks }))
 }
 
@@ -114,12 +114,13 @@ fn codex(command: &str) -> String {
         format!("[[hooks.{event}]]\n[[hooks.{event}.hooks]]\ntype = \"command\"\ncommand = {command}\ntimeout = {HOOK_TIMEOUT_S}\n{more}")
     };
     let before = hook("PreToolUse", &or_block(command), "onFailure = \"block\"\n");
-    format!("{before}\n{}", hook("PostToolUse", command, "").trim_end())
+    format!("{}\n{before}\n{}", hook("UserPromptSubmit", command, ""), hook("PostToolUse", command, "").trim_end())
 }
 
 fn gemini_cli(command: &str) -> String {
     let hook = |command: &str| json!({ "name": "proofline", "type": "command", "command": command, "timeout": HOOK_TIMEOUT_S * 1_000 });
-    pretty(&json!({ "hooks": { "BeforeTool": group(&hook(&or_block(command))), "AfterTool": group(&hook(command)) } }))
+    let report = group(&hook(command));
+    pretty(&json!({ "hooks": { "BeforeAgent": report, "BeforeTool": group(&hook(&or_block(command))), "AfterTool": report } }))
 }
 
 /// Hooks without a matcher run for every tool.
@@ -155,18 +156,21 @@ mod tests {
         let hook = |event: &str| &claude_code["hooks"][event][0]["hooks"][0];
         assert_eq!((&hook("PreToolUse")["type"], &hook("PreToolUse")["onFailure"]), (&"http".into(), &"block".into()));
         assert_eq!((&hook("PostToolUse")["onFailure"], hook("PostToolUseFailure")), (&Value::Null, hook("PostToolUse")));
+        assert_eq!(hook("UserPromptSubmit"), hook("PostToolUse"));
 
         let codex: toml::Table = toml::from_str(&codex(r#"'a "b"' hook"#)).unwrap();
         let hook = |event: &str| &codex["hooks"][event][0]["hooks"][0];
         assert_eq!(hook("PreToolUse")["command"].as_str(), Some(r#"'a "b"' hook || exit 2"#));
         assert_eq!(hook("PreToolUse")["onFailure"].as_str(), Some("block"));
         assert_eq!(hook("PostToolUse")["command"].as_str(), Some(r#"'a "b"' hook"#));
+        assert_eq!(hook("UserPromptSubmit"), hook("PostToolUse"));
 
         let gemini_cli: Value = serde_json::from_str(&gemini_cli("hook")).unwrap();
         let hook = |event: &str| &gemini_cli["hooks"][event][0]["hooks"][0];
         assert_eq!(hook("BeforeTool")["command"], "hook || exit 2");
         assert_eq!(hook("BeforeTool")["timeout"], 30_000);
         assert_eq!(hook("AfterTool")["command"], "hook");
+        assert_eq!(hook("BeforeAgent"), hook("AfterTool"));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use tokio::sync::OnceCell;
 use super::message::text;
 use crate::{
     caller::Caller,
+    recording::Acknowledgement,
     remote::RelayClient,
     request::{AuthorizationRequest, EventReport, OutcomeReport},
     response::{ApiError, AuthorizationResponse},
@@ -90,7 +91,7 @@ impl LedgerHandle {
             match self {
                 Self::InProcess(tenant, caller) => {
                     let events: Vec<EventReport> = from_json(events.into())?;
-                    tenant.record_events(&events, caller, false).await.map(drop).map_err(error_message)?;
+                    tenant.record_events(&events, caller, Acknowledgement::EventsOnDisk).await.map(drop).map_err(error_message)?;
                 }
                 Self::Remote(beyond) => beyond.post("/v1/events", &json!({ "events": events })).await.map(drop)?,
             }

@@ -104,7 +104,9 @@ impl JsonRpcMessage {
 pub(super) fn outcome(result: &Value) -> Value {
     let kind = if result.get("task").is_some() { "task" } else { text(result, "resultType").unwrap_or("complete") };
     match kind {
-        _ if result.get("isError") == Some(&Value::Bool(true)) => json!({ "status": "failed", "error_type": "tool_error" }),
+        _ if result.get("isError") == Some(&Value::Bool(true)) => {
+            json!({ "status": "failed", "error_type": "tool_error", "result": result_content(result) })
+        }
         "complete" => json!({ "status": "succeeded", "result": result_content(result) }),
         // The server did nothing yet: the client calls again with what it asks for, and that call is decided anew.
         "input_required" => json!({ "status": "cancelled", "error_type": kind }),

@@ -21,8 +21,10 @@ pub(super) const DOCUMENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::n
 pub(super) const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
 /// The state of the session monitors.
 pub(super) const WATCHES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("watches");
+/// Empty. A file that has this table has never held content in clear text.
+pub(super) const SEALED: TableDefinition<'_, (), ()> = TableDefinition::new("sealed");
 
-const CACHE_BYTES: usize = 16 << 20;
+pub(super) const CACHE_BYTES: usize = 16 << 20;
 
 /// The size of what waits for the ledger.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,6 +139,7 @@ fn open(path: &Path) -> Result<(redb::Database, Backlog, u64), redb::Error> {
     transaction.open_table(AGES)?;
     transaction.open_table(MARKS)?;
     transaction.open_table(WATCHES)?;
+    transaction.open_table(SEALED)?;
     transaction.commit()?;
     Ok((database, backlog, newest))
 }

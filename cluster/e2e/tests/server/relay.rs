@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod containment;
+mod content;
 mod copies;
 mod full_disk;
 mod gateway;

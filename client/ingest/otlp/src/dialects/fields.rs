@@ -248,6 +248,7 @@ pub static FIELDS: &[FieldRule] = &[
     row(Field::InputMessages, RuleScope::Runs, Traceloop, "traceloop.entity.input"),
     row(Field::InputMessages, RuleScope::Runs, OpenInference, "input.value"),
     row(Field::InputMessages, RuleScope::ModelCalls, OpenInference, "input.value"),
+    row(Field::InputMessages, RuleScope::Any, General, "prompt"),
     row(Field::OutputMessages, RuleScope::Any, GenAi, "gen_ai.output.messages"),
     row(Field::OutputMessages, RuleScope::Any, OlderGenAi, "gen_ai.completion"),
     row(Field::OutputMessages, RuleScope::Any, OlderGenAi, "gen_ai.content.completion/gen_ai.completion"),

@@ -16,6 +16,7 @@ pub enum SpanRole {
     Workflow,
     ToolCall,
     ModelCall,
+    /// A plan, or as a log event a prompt.
     Plan,
     AgentMade,
     Retrieval,
@@ -132,6 +133,9 @@ pub static ACTS: &[RoleRule] = &[
     sign(ClaudeCode, NAME, "claude_code.tool.execution", SpanRole::Detail),
     sign(ClaudeCode, NAME, "claude_code.*", SpanRole::Step),
     sign(Codex, NAME, "mcp.tools.call", SpanRole::ToolCall),
+    sign(ClaudeCode, EVENT, "user_prompt", SpanRole::Plan),
+    sign(Codex, EVENT, "codex.user_prompt", SpanRole::Plan),
+    sign(GeminiCli, EVENT, "gemini_cli.user_prompt", SpanRole::Plan),
     sign(ClaudeCode, EVENT, "tool_result", SpanRole::ToolCall),
     sign(ClaudeCode, EVENT, "tool_decision", SpanRole::Decision),
     sign(ClaudeCode, EVENT, "api_request", SpanRole::ModelCall),

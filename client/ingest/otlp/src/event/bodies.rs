@@ -1,10 +1,13 @@
 //! Builds the event body for each kind of span.
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
-use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, CallClassifier, CallEffects};
+use proofline_proto::{
+    content::{ARGUMENTS, PROMPT, RESULT},
+    v1::{self, event::Body},
+};
+use proofline_tools::{Call, CallClassifier, CallEffects, CallIntent};
 
-use super::EventDraft;
+use super::{EventContent, EventDraft};
 use crate::{
     attribution::SessionScope,
     dialects::{fields::Field, roles::SpanRole},
@@ -54,9 +57,9 @@ pub(super) fn tool_call<'a>(span: &Span, scope: SessionScope<'a>, reading: &mut 
     let call = Call { server: &server, tool: &name, arguments: &arguments };
     // Of a tool that no map knows an import says its name and nothing else. A running agent's call may come from a proxy, too: the
     // ledger pairs the two by the digest of the arguments.
-    let mut intent = match is_live || reading.knows(&call) {
-        true => reading.intend(&call).intent,
-        false => v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), ..Default::default() },
+    let CallIntent { mut intent, arguments: exact } = match is_live || reading.knows(&call) {
+        true => reading.intend(&call),
+        false => CallIntent { intent: v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), ..Default::default() }, arguments: None },
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
         reading.happen(&call, span.get(Field::Result).cloned().map(value::result).as_ref())
@@ -81,15 +84,22 @@ pub(super) fn tool_call<'a>(span: &Span, scope: SessionScope<'a>, reading: &mut 
         amount_minor: happened.amount_minor,
         ..Default::default()
     };
-    vec![
-        EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent))
-            .with(span, &[(Field::Arguments, "gen_ai.tool.call.arguments")]),
-        EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome)).with(span, &[(Field::Result, "gen_ai.tool.call.result")]),
-    ]
+    let mut intended = EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent)).with(span, &[(Field::Arguments, ARGUMENTS)]);
+    if let Some(text) = exact {
+        intended.content = vec![EventContent { name: ARGUMENTS, text }];
+    }
+    vec![intended, EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome)).with(span, &[(Field::Result, RESULT)])]
 }
 
 pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default())).with(span, &[OUTPUT])
+}
+
+/// Coding agents log every prompt, but its text only if they are told to.
+pub(super) fn prompt<'a>(span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
+    let draft = EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default()));
+    let draft = draft.with(span, &[(Field::InputMessages, PROMPT)]);
+    draft.content.iter().any(|prompt| !matches!(prompt.text.as_str(), "<REDACTED>" | "[REDACTED]")).then_some(draft)
 }
 
 pub(super) fn retrieval<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {

@@ -28,6 +28,10 @@ impl Collector {
     /// Handles a failure to send a batch of the open epoch. A permanently refused batch may still be in flight through another node, so its
     /// position is not reused, and the next call starts a new epoch.
     pub(super) fn handle_send_error(&mut self, error: CallError) -> AppendError {
+        if self.note_payload_refusal(&error) {
+            self.chain = ChainState::Unopened;
+            return error.into();
+        }
         match error {
             CallError::Refused(refusal) if is_epoch_over(&Fault::Refused(refusal.clone())) => self.taken_over(),
             CallError::Refused(_) => {
@@ -79,6 +83,7 @@ impl Collector {
         receipt: v1::AppendResponse,
     ) -> Result<v1::AppendResponse, AppendError> {
         check_receipt(batch, &receipt)?;
+        self.claim_content(&batch.events, &receipt);
         let purpose = self.journal.state().waiting_at(submission).map(|waiting| waiting.purpose);
         self.journal.acknowledged(submission, receipt.clone())?;
         if purpose == Some(Purpose::Record) {

@@ -20,6 +20,8 @@ pub(super) struct DraftBatch {
     bytes: usize,
     pub(super) sources: Vec<SourceKey>,
     pub(super) purpose: Purpose,
+    /// Whose share of the payload quota pays for commitments whose content is not queued.
+    pub(super) caller: String,
 }
 
 impl DraftBatch {
@@ -43,7 +45,11 @@ impl DraftBatch {
     /// Copies an orphaned batch, which the ledger provably never accepted.
     pub(super) fn from_pending(pending: &PendingBatch) -> Self {
         let bytes = pending.batch.events.iter().map(Bytes::len).sum();
-        Self { events: pending.batch.events.clone(), bytes, sources: pending.sources.clone(), purpose: pending.purpose }
+        Self { events: pending.batch.events.clone(), bytes, sources: pending.sources.clone(), purpose: pending.purpose, ..Self::default() }
+    }
+
+    pub(super) fn for_caller(self, caller: &str) -> Self {
+        Self { caller: caller.to_owned(), ..self }
     }
 
     pub(super) fn push(&mut self, event: SourceEvent) {

@@ -87,7 +87,7 @@ impl Collector {
             let status = if allowed.told_until_unix_s > 0 { v1::OutcomeStatus::Unknown } else { v1::OutcomeStatus::Cancelled };
             // Always decodes: `Journal::open` checks the stored intents, and this process encoded the others.
             let intent = v1::Event::decode(allowed.event.clone()).ok()?;
-            Some(outcome_event(intent, v1::ActionOutcome { status: status.into(), ..Default::default() }))
+            Some(outcome_event(intent, v1::ActionOutcome { status: status.into(), ..Default::default() }, Vec::new()))
         });
         JournalBacklog {
             acknowledged: LaneCursor { log, batch: state.acknowledged().unwrap_or(LaneCursor::START.batch) },

@@ -17,6 +17,7 @@ use crate::{
     connection::{client::Link, retry::CallError},
     ingest::{
         append_error::AppendError,
+        content::{name_owners, owner_tags},
         journal::{Purpose, Submission},
         lane::EVENT_BYTES_MAX,
         proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError, observed_now},
@@ -33,8 +34,17 @@ const HEDGE_DELAY: Duration = Duration::from_secs(1);
 #[must_use = "an action that was allowed needs an outcome"]
 pub struct AllowedAction {
     pub(crate) submission: Submission,
+    payloads: Vec<v1::Commitment>,
     /// The verdict.
     pub decided: ProposalDecision,
+}
+
+impl AllowedAction {
+    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`] returned for the result.
+    pub fn with_payload(mut self, commitment: v1::Commitment) -> Self {
+        self.payloads.push(commitment);
+        self
+    }
 }
 
 impl Collector {
@@ -47,24 +57,32 @@ impl Collector {
     /// # Errors
     /// [`ProposeError`]: the action must not run.
     pub async fn propose(&mut self, proposal: &Proposal) -> Result<ProposalResult<AllowedAction>, ProposeError> {
-        self.propose_until(proposal, Instant::now() + proposal.within).await
+        let until = Instant::now() + proposal.within;
+        let filtered = proposal.filter(self.privacy.as_ref(), &self.signer.name().collector_id).await?;
+        self.propose_until(&filtered, until).await
     }
 
+    /// Proposes what has passed the privacy filter.
     pub(crate) async fn propose_until(
         &mut self,
         proposal: &Proposal,
         until: Instant,
     ) -> Result<ProposalResult<AllowedAction>, ProposeError> {
-        let event = proposal.event();
+        let event = proposal.attempt(self.content.as_ref());
         let bytes = event.encoded_len();
         if bytes > EVENT_BYTES_MAX {
             return Err(AppendError::EventTooLarge { place: 0, bytes }.into());
         }
-        let asking = tokio::time::timeout_at(until, self.request_verdict(&event, until));
+        let asking = tokio::time::timeout_at(until, self.request_verdict(&event, &proposal.caller, until));
         let (submission, receipt) = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
         let verdict = receipt.events.first().cloned().unwrap_or_default();
         let (index, lane) = (receipt.first_index, self.signer.name().lane);
         let decided = ProposalDecision { index, lane, event_id: event.event_id, receipt: verdict };
+        if let (Some(queue), Some(arguments)) = (&self.content, &proposal.arguments)
+            && decided.receipt.verdict() == v1::Verdict::RequireApproval
+        {
+            queue.push_for_approval(&proposal.caller, arguments, index);
+        }
         if decided.receipt.verdict() == v1::Verdict::Allow {
             // The caller gets the verdict only after this is written.
             let told_until = unix_s().saturating_add(proposal.outcome_timeout.as_secs());
@@ -73,14 +91,21 @@ impl Collector {
         } else {
             self.journal.acknowledged(submission, receipt).map_err(AppendError::from)?;
         }
-        Ok(ProposalResult::of(decided, |decided| AllowedAction { submission, decided }))
+        Ok(ProposalResult::of(decided, |decided| AllowedAction { submission, payloads: Vec::new(), decided }))
     }
 
     /// Signs an intent after all pending batches, so that rules see what preceded it, and requests its verdict.
-    async fn request_verdict(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+    async fn request_verdict(
+        &mut self,
+        event: &v1::Event,
+        caller: &str,
+        until: Instant,
+    ) -> Result<(Submission, v1::AppendResponse), AppendError> {
+        let mut may_drop_content = true;
         loop {
             self.flush_and_open().await?;
-            match self.request_verdict_once(event, until).await {
+            match self.request_verdict_once(event, caller, until).await {
+                Err(AppendError::Call(error)) if may_drop_content && self.note_payload_refusal(&error) => may_drop_content = false,
                 // The ended log did not accept it, so retry in the successor.
                 Err(error) if self.is_log_ended_error(&error) => (),
                 answered => return answered,
@@ -88,9 +113,14 @@ impl Collector {
         }
     }
 
-    async fn request_verdict_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+    async fn request_verdict_once(
+        &mut self,
+        event: &v1::Event,
+        caller: &str,
+        until: Instant,
+    ) -> Result<(Submission, v1::AppendResponse), AppendError> {
         // The verdict is not returned until the intent is on disk, so the sync and the request can run concurrently.
-        let submission = self.write_signed(DraftBatch::alone(event, Purpose::Propose))?;
+        let submission = self.write_signed(DraftBatch::alone(event, Purpose::Propose).for_caller(caller))?;
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
         let request = v1::ProposeRequest { batch: Some(batch.clone()) };
         let call = |link: Link| {
@@ -104,6 +134,7 @@ impl Collector {
         let receipt = receipt_of(answer.map_err(|error| self.handle_send_error(error))?);
         check_receipt(&batch, &receipt)?;
         self.check_log(&receipt)?;
+        self.claim_content(&batch.events, &receipt);
         Ok((submission, receipt))
     }
 
@@ -112,7 +143,7 @@ impl Collector {
     /// # Errors
     /// [`AppendError`]. Anything already in the journal is retried by the next call or the next process.
     pub async fn report(&mut self, allowed: AllowedAction, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
-        self.record_outcome(allowed.submission, &outcome).await?;
+        self.record_outcome(allowed.submission, &outcome, allowed.payloads.as_slice()).await?;
         self.flush().await.map(drop)
     }
 
@@ -125,7 +156,7 @@ impl Collector {
         let known = self.journal.state().allowed().find(|(_, allowed)| is_it(&allowed.event)).map(|(submission, _)| submission);
         let submission = known.ok_or(ProposeError::NotAllowed)?;
         self.permitted.insert(submission);
-        self.record_outcome(submission, &outcome).await?;
+        self.record_outcome(submission, &outcome, &[]).await?;
         Ok(self.flush().await.map(drop)?)
     }
 
@@ -144,7 +175,12 @@ impl Collector {
     }
 
     /// Signs the outcome of an intent, once. On return, it is on disk and will be sent.
-    pub(crate) async fn record_outcome(&mut self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<(), AppendError> {
+    pub(crate) async fn record_outcome(
+        &mut self,
+        submission: Submission,
+        outcome: &v1::ActionOutcome,
+        payloads: &[v1::Commitment],
+    ) -> Result<(), AppendError> {
         // The outcome can be queued after in-flight batches at once, even while no node responds.
         if self.pipeline.is_some() || !self.is_under_way() {
             self.flush_and_open().await?;
@@ -152,7 +188,7 @@ impl Collector {
         if self.given_up_elsewhere.remove(&submission) && is_placeholder(outcome.status()) {
             self.journal.superseded(submission)?;
         }
-        if let Some(draft) = self.outcome(submission, outcome.clone()) {
+        if let Some(draft) = self.outcome(submission, self.filter_outcome(submission, outcome)?, payloads) {
             self.sign(draft).await?;
         }
         self.permitted.remove(&submission);
@@ -195,7 +231,7 @@ impl Collector {
     /// Returns the outcome of the first intent that was allowed and abandoned.
     pub(super) fn missing_outcome(&self) -> Option<DraftBatch> {
         let (submission, status) = self.first_abandoned()?;
-        self.outcome(submission, v1::ActionOutcome { status: status.into(), ..Default::default() })
+        self.outcome(submission, v1::ActionOutcome { status: status.into(), ..Default::default() }, &[])
     }
 
     fn first_abandoned(&self) -> Option<(Submission, v1::OutcomeStatus)> {
@@ -206,17 +242,36 @@ impl Collector {
         Some((submission, if was_told { v1::OutcomeStatus::Unknown } else { v1::OutcomeStatus::Cancelled }))
     }
 
+    /// Filters an outcome. The rest of its event is that of the intent, which has passed the filter.
+    fn filter_outcome(&self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<v1::ActionOutcome, AppendError> {
+        let privacy = self.privacy.as_ref().filter(|privacy| privacy.may_change(&outcome.encode_to_vec()));
+        let (Some(privacy), Some(intent)) = (privacy, privacy.and_then(|_| self.allowed_intent(submission))) else {
+            return Ok(outcome.clone());
+        };
+        let mut event = v1::Event { tenant_id: intent.tenant_id, body: Some(Body::ActionOutcome(outcome.clone())), ..Default::default() };
+        privacy.filter(&mut event)?;
+        Ok(if let Some(Body::ActionOutcome(filtered)) = event.body { filtered } else { v1::ActionOutcome::default() })
+    }
+
     /// Builds the outcome event for an intent, or returns `None` if it already has one.
-    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome) -> Option<DraftBatch> {
-        let intent = v1::Event::decode(self.journal.state().allowed_at(submission)?.event.clone()).ok()?;
-        Some(DraftBatch::alone(&outcome_event(intent, outcome), Purpose::Resolve(submission)))
+    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome, payloads: &[v1::Commitment]) -> Option<DraftBatch> {
+        let event = outcome_event(self.allowed_intent(submission)?, outcome, payloads.to_vec());
+        Some(DraftBatch::alone(&event, Purpose::Resolve(submission)))
+    }
+
+    fn allowed_intent(&self, submission: Submission) -> Option<v1::Event> {
+        v1::Event::decode(self.journal.state().allowed_at(submission)?.event.clone()).ok()
     }
 }
 
-/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated rather than refused.
-pub(super) fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome) -> v1::Event {
+/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated rather than refused. Whoever owns what
+/// the intent names also owns the result.
+pub fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome, payloads: Vec<v1::Commitment>) -> v1::Event {
+    let owners = owner_tags(&intent);
     let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
-    truncate_event(observed_now(v1::Event { body: Some(body), payloads: Vec::new(), ..intent }))
+    let mut event = observed_now(v1::Event { body: Some(body), payloads, ..intent });
+    name_owners(&mut event, owners);
+    truncate_event(event)
 }
 
 pub(crate) fn unix_s() -> u64 {

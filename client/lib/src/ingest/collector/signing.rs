@@ -27,12 +27,15 @@ impl Collector {
         Ok(submission)
     }
 
-    fn write_as(&mut self, submission: Submission, draft: DraftBatch) -> Result<(), AppendError> {
+    fn write_as(&mut self, submission: Submission, mut draft: DraftBatch) -> Result<(), AppendError> {
         let position = match &self.chain {
             ChainState::Open(position) => position,
             ChainState::Unopened => return Err(AppendError::NotOpen),
             ChainState::TakenOver(ours) => return Err(AppendError::TakenOver { ours: *ours }),
         };
+        if let Some(content) = &self.content {
+            draft.events.iter_mut().for_each(|event| content.admit(event, &draft.caller));
+        }
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
         // The position counts as used from here on, even if the write fails.

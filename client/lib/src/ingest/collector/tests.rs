@@ -24,11 +24,17 @@ impl World {
         let ledger = FakeLedger::default();
         // Two nodes of one ledger.
         let endpoints = [ledger.serve().await, ledger.serve().await].map(|it| Endpoint::parse(&format!("http://{it}")).unwrap());
-        let profile =
-            Profile { path: "unused".into(), origin: ORIGIN.to_owned(), endpoints: endpoints.to_vec(), policy: "unused".into(), tls: None };
+        let directory = tempfile::tempdir().unwrap();
+        let profile = Profile {
+            path: directory.path().join("profile.toml"),
+            origin: ORIGIN.to_owned(),
+            endpoints: endpoints.to_vec(),
+            policy: "unused".into(),
+            tls: None,
+        };
         let retry = RetryPolicy { within: Duration::from_secs(20), attempt: Duration::from_secs(10) };
         let client = Client::connect(&profile, retry).unwrap();
-        Self { ledger, client, directory: tempfile::tempdir().unwrap() }
+        Self { ledger, client, directory }
     }
 
     fn collector(&self) -> Collector {

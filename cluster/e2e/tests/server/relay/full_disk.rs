@@ -34,10 +34,11 @@ impl OnSmallDisk {
     }
 }
 
-fn with_payload(name: &str, kib: usize) -> Value {
-    let mut event = model_call(name);
-    event["payloads"] = json!([{ "name": "prompt", "text": "x".repeat(kib * 1_024) }]);
-    json!({ "events": [event] })
+/// Events of 850 KB together.
+fn large_events() -> Value {
+    let mut event = model_call("large");
+    event["model_call"]["error_type"] = "e".repeat(50_000).into();
+    json!({ "events": vec![event; 17] })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,7 +50,7 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
         assert_eq!(relayed.ask(id, "search").await.1["go"], true);
     }
     small.fill_until(300);
-    let (status, refused) = relayed.call("POST", "/v1/events", &with_payload("large", 880)).await;
+    let (status, refused) = relayed.call("POST", "/v1/events", &large_events()).await;
     assert_eq!((status, &refused["retry"]), (507, &true.into()), "{refused}");
     let (status, refused) = relayed.ask("refused", "search").await;
     assert_eq!((status, &refused["go"]), (507, &false.into()), "{refused}");
@@ -104,7 +105,7 @@ async fn a_queue_that_filled_the_disk_itself_is_delivered_and_gives_the_space_ba
     relayed.delivered().await;
     assert_eq!(relayed.logged_models().await, taken);
     let until = std::time::Instant::now() + super::WITHIN;
-    while relayed.call("POST", "/v1/events", &with_payload("large", 880)).await.0 != 202 {
+    while relayed.call("POST", "/v1/events", &large_events()).await.0 != 202 {
         assert!(std::time::Instant::now() < until, "the space stays taken");
         tokio::time::sleep(super::LOOK_AGAIN).await;
     }

@@ -13,6 +13,30 @@ use super::{
 };
 use crate::containment::command_through;
 
+impl Relayed {
+    /// Restarts the relay with an empty directory, under a registration with these quotas. 0 is the default.
+    pub(super) async fn reregister(&mut self, events_per_hour: u64, payload_bytes_per_hour: u64) {
+        self.kill();
+        let profile = self.governed.world.plan().profile("relay");
+        let key = read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap();
+        let registration = v1::RegisterCollector {
+            collector_id: "small".to_owned(),
+            public_key: key.verifying_key().to_bytes().to_vec(),
+            spiffe_id: spiffe("relay"),
+            tenant_id: TENANT.to_owned(),
+            agents: vec!["*".to_owned()],
+            vantages: vec![v1::Vantage::SelfReported.into()],
+            events_per_hour,
+            payload_bytes_per_hour,
+            ..Default::default()
+        };
+        command_through(&self.governed.world, &["alice"], Action::RegisterCollector(registration)).await;
+        fs::write(&profile, fs::read_to_string(&profile).unwrap().replace("id = \"relay\"", "id = \"small\"")).unwrap();
+        fs::remove_dir_all(self.relay.config.with_file_name("data")).unwrap();
+        self.restart().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
     let relayed = Relayed::with_one_node("agent_within_s = 0").await;
@@ -52,30 +76,9 @@ async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
     let mut relayed = Relayed::with_one_node("").await;
-    relayed.kill();
-    let profile = relayed.governed.world.plan().profile("relay");
-    let key = read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap();
-    let registration = v1::RegisterCollector {
-        collector_id: "small".to_owned(),
-        public_key: key.verifying_key().to_bytes().to_vec(),
-        spiffe_id: spiffe("relay"),
-        tenant_id: TENANT.to_owned(),
-        agents: vec!["*".to_owned()],
-        vantages: vec![v1::Vantage::SelfReported.into()],
-        events_per_hour: 50,
-        payload_bytes_per_hour: 1_000,
-        ..Default::default()
-    };
-    command_through(&relayed.governed.world, &["alice"], Action::RegisterCollector(registration)).await;
-    fs::write(&profile, fs::read_to_string(&profile).unwrap().replace("id = \"relay\"", "id = \"small\"")).unwrap();
-    fs::remove_dir_all(relayed.relay.config.with_file_name("data")).unwrap();
-    relayed.restart().await;
+    relayed.reregister(50, 0).await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["first"])).await.0, 200);
 
-    let mut heavy = model_call("heavy");
-    heavy["payloads"] = json!([{ "name": "prompt", "text": "x".repeat(1_001) }]);
-    let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [heavy] })).await;
-    assert_eq!((status, &refused["field"]), (413, &"payloads".into()), "{refused}");
     // More than two hours' worth, in case the hour ends during the test.
     assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&["backlog"; 150])).await.0, 202);
     let health = relayed.health_until(|_, health| health["problems"][0]["cause"] == "quota_exceeded").await;

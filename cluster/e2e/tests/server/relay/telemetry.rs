@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Relayed;
 
-const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+pub(super) const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
 pub(super) fn span(id: u64, within: u64, attributes: &[(&str, &str)]) -> Value {
     json!({

@@ -1,0 +1,62 @@
+//! `proofline-relay check`: what a valid configuration does not record, and which keys it uses.
+
+use anyhow::{Context as _, Result};
+use proofline_client::{KeyFile, TenantKeys, has_address};
+
+use crate::{
+    config::{Config, ContentLevel, TenantConfig, redactor},
+    directory::tenant_path,
+};
+
+/// Returns the warnings and notes on a configuration. Creates nothing.
+///
+/// # Errors
+/// When a file of secret patterns cannot be read.
+pub fn check(config: &Config) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    for tenant in &config.tenants {
+        redactor(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
+        notes.extend(content_note(tenant));
+        let keys = TenantKeys::of_profile(&tenant.profile).with_own_directory(&tenant_path(&config.data_dir, &tenant.id));
+        match keys.report(&tenant.id) {
+            Ok(report) => notes.extend([
+                key_note(tenant, "digest", &report.digest, "a call that two relays see may count twice"),
+                key_note(tenant, "pseudonym", &report.pseudonym, "one e-mail address gets several pseudonyms"),
+            ]),
+            // Whoever checks a configuration may not be the relay's user.
+            Err(error) => notes.push(format!("warning: tenant {:?}: the keys were not checked: {error}", tenant.id)),
+        }
+    }
+    for caller in config.callers.iter().filter(|caller| caller.subjects.iter().any(|subject| has_address(subject))) {
+        notes.push(format!(
+            "warning: caller {:?} has an e-mail address in `subjects`. The log gets its pseudonym, which the identity provider does not know \
+             when a containment notifies it. Prefer the claim `sub`.",
+            caller.name
+        ));
+    }
+    Ok(notes)
+}
+
+fn content_note(tenant: &TenantConfig) -> Option<String> {
+    let (label, setting, missing) = match tenant.content {
+        None => ("warning", "has no `content`", "prompts, results, and the arguments of calls that need no approval"),
+        Some(ContentLevel::None) => {
+            ("note", "has `content = \"none\"`", "prompts, results, and the arguments of calls that need no approval")
+        }
+        Some(ContentLevel::Arguments) => ("note", "has `content = \"arguments\"`", "prompts and results"),
+        Some(ContentLevel::All) => return None,
+    };
+    Some(format!("{label}: tenant {:?} {setting}, so {missing} are not stored. Set `content = \"all\"` to store them.", tenant.id))
+}
+
+fn key_note(tenant: &TenantConfig, name: &str, file: &KeyFile, otherwise: &str) -> String {
+    let state = file
+        .fingerprints
+        .first()
+        .map_or_else(|| "is created at the first start".to_owned(), |first| format!("has the fingerprint {first}"));
+    format!(
+        "note: tenant {:?}: the {name} key {} {state}. Give every relay of the tenant the same file, or {otherwise}.",
+        tenant.id,
+        file.path.display()
+    )
+}
