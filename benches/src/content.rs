@@ -95,7 +95,7 @@ impl ContentBench {
             println!("  {label:<30} {none:>6.2} ms {all:>6.2} ms  {:.2}", all / none);
         }
 
-        let node = plan.config(plan.nodes.first().context("no node")?).with_file_name("data");
+        let node = plan.root.join(&plan.nodes.first().context("no node")?.name);
         let (disk_before, payloads_before) = (directory_bytes(&node)?, directory_bytes(&node.join("payloads"))?);
         let (delivered_before, began) = (all.counter("content_delivered_total").await?, Instant::now());
         let calls = all.offer("sustained", paced(Duration::from_secs(self.seconds))).await?.len() as f64;
