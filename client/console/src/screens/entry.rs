@@ -95,7 +95,7 @@ impl Screen for EntryScreen {
                 }
             }
             @if self.is_action { (panel("From prompt to outcome", self.lineage.basis(), self.links(at))) }
-            @if !content.0.is_empty() { (panel("Content", html! {}, content)) }
+            @if !content.0.is_empty() { (panel("Content", html! { span.basis { "Verified against the digests in the entries" } }, content)) }
             div.columns {
                 (panel("Fields", basis.clone(), html! { dl.exact { @for (name, value) in &self.fields { dt { (name) } dd { (text(value)) } } } }))
                 (panel("Proof", basis, proof(proven)))

@@ -252,3 +252,60 @@ fn write(path: &Path, keys: &[PseudonymKey], existing: IfExists) -> io::Result<(
     let lines: String = keys.iter().map(|key| hex::encode(key.as_bytes()) + "\n").collect();
     write_secret_file(path, lines.as_bytes(), existing)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    fn keys_in(directory: &Path, more: &str) -> TenantKeys {
+        let profile = directory.join("profile.toml");
+        fs::write(&profile, format!("origin = 'o'\nendpoints = []\npolicy = 'p'\n{more}")).unwrap();
+        TenantKeys::of_profile(&profile).with_own_directory(&directory.join("own"))
+    }
+
+    #[test]
+    fn keys_are_created_once_for_their_owner_alone_and_inside_the_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = keys_in(directory.path(), "tenant_keys = 'shared'");
+        assert!(!keys.report("../a").unwrap().pseudonym.exists && !directory.path().join("shared").exists());
+        let created = (keys.ensure_pseudonym_keys("../a").unwrap(), keys.ensure_digest_key("../a").unwrap());
+        assert_eq!((keys.ensure_pseudonym_keys("../a").unwrap(), keys.ensure_digest_key("../a").unwrap()), created);
+        assert_ne!(keys.ensure_pseudonym_keys("b").unwrap(), created.0);
+        let file = directory.path().join("shared/%2E.%2Fa/digest.key");
+        assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn an_older_key_is_current_until_there_is_a_shared_one_and_stays_searchable() {
+        let directory = tempfile::tempdir().unwrap();
+        let (keys, older) = (keys_in(directory.path(), ""), PseudonymKey::new([7; 32]));
+        fs::create_dir(directory.path().join("own")).unwrap();
+        fs::write(directory.path().join("own/pseudonym.key"), format!("\u{feff}{}\r\n", hex::encode([7; 32]))).unwrap();
+        assert_eq!(keys.ensure_pseudonym_keys("acme").unwrap(), std::slice::from_ref(&older));
+        assert!(!directory.path().join("tenant-keys").exists());
+        keys.rotate_pseudonym_key("acme").unwrap();
+        let rotated = keys.pseudonym_keys("acme").unwrap();
+        assert!(rotated.len() == 2 && rotated[1] == older && keys.report("acme").unwrap().pseudonym.is_shared);
+    }
+
+    #[test]
+    fn a_shared_directory_that_cannot_be_written_leaves_the_key_in_the_programs_own() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = keys_in(directory.path(), "tenant_keys = 'profile.toml/keys'");
+        keys.ensure_digest_key("acme").unwrap();
+        assert_eq!(keys.report("acme").unwrap().digest.path, directory.path().join("own/tenant-keys/acme/digest.key"));
+    }
+
+    #[test]
+    fn a_damaged_key_file_is_an_error_and_is_not_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = keys_in(directory.path(), "");
+        keys.ensure_pseudonym_keys("acme").unwrap();
+        for (text, line) in [(String::new(), 1), (format!("{}\nabc", hex::encode([7; 32])), 2)] {
+            fs::write(directory.path().join("tenant-keys/acme/pseudonym.key"), text).unwrap();
+            assert!(matches!(keys.ensure_pseudonym_keys("acme"), Err(PrivacyError::KeyForm { line: found, .. }) if found == line));
+        }
+    }
+}

@@ -52,6 +52,7 @@ run rules check rules.cedar
 EXIT=3 run rules check broken.cedar
 run rules test rules.cedar scenario.json
 run rules schema
+run access keys tenant --create --pseudonym-of dana@acme.example
 run rules activate rules.cedar --reason test "${registrars[@]}"
 for collector in gateway:gateway-observed crm:target-observed; do
   run access keys generate "${collector%:*}.key.pem"

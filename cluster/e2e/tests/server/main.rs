@@ -29,6 +29,7 @@ mod membership;
 mod operating;
 mod outlets;
 mod payload_repair;
+mod privacy;
 mod program;
 mod proposing;
 mod reads;

@@ -54,7 +54,7 @@ const PREFIXES: &[(&str, &str, &str)] = &[
     ("password", "ldap", r"\bldap[a-z]+ARGS-w +"),
     ("password", "curl", r#"\bcurlARGS(?:-[a-zA-Z]*[uU] *|--(?:proxy-)?user[ =]+)["']?[\w.@%+${}-]*:"#),
     ("password", "machine", r"\bmachine[ \t]+[\w.-]+\s+login[ \t]+[\w.@+-]+\s+password[ \t]+"),
-    ("password", "identified password", r"(?i)\b(?:identified(?: with \w+)? by|(?:with|encrypted|login) password) +"),
+    ("password", "identified password", r"(?i)\b(?:identified(?: with \w+)? by|(?:with|encrypted|login) password) +\\?'"),
     ("secret", "aws_se", r"\bset +aws_(?:secret_access_key|session_token) +"),
 ];
 

@@ -86,7 +86,7 @@ impl<'t> Scanner<'t> {
         let head = before(self.text, name_end - name.len());
         let separator = self.text.get(name_end..found.end)?.trim_start_matches(['\\', '"', '\'', ']']);
         let is_flag = name.starts_with('-') && !name.starts_with("--no-") && !name.starts_with("--ask-");
-        if (separator.trim().is_empty() && !is_flag) || (separator == ">" && !head.ends_with('<')) {
+        if (separator.trim().is_empty() && !(is_flag && separator == " ")) || (separator == ">" && !head.ends_with('<')) {
             return None;
         }
         let kind = kind_of_name(name.trim_start_matches('-'))?;
@@ -102,7 +102,8 @@ impl<'t> Scanner<'t> {
         }
         let rest = after(self.text, range.end);
         let is_literal = if is_quoted || separator == ">" {
-            true
+            // `Kind::ApiKey => "api_key"`
+            kind == "password" || !value.replace(['_', '-'], "").eq_ignore_ascii_case(&name.replace(['_', '-'], ""))
         } else if value.starts_with(['=', ':', '-', '[', '*']) || rest.starts_with(['(', '{']) {
             false
         } else if is_flag || (separator == "=" && !name.contains(char::is_lowercase)) {
