@@ -15,6 +15,8 @@ data:
     id      = "acme"
     profile = "/var/lib/proofline-relay/collector/profile.toml"
     vantage = "self-reported"
+    # Give the tenant a retention too: proofline payload retention set 30
+    content = "all"
 
     [[caller]]
     name       = "billing"

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::Child};
 
 use proofline_cluster::{Binaries, PlannedRelay, http};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{Version, lacks, packages, stored::StoredCluster, succeed, today};
 
@@ -31,7 +31,7 @@ impl Relay {
 
     /// Returns how many entries the session `queued` has, once everything that waited is in the log: events keep their order.
     async fn queued_entries(&self, stored: &StoredCluster) -> Value {
-        let event = serde_json::json!({ "events": [{ "session": "after-queued", "model_call": { "request_model": "small" } }] });
+        let event = json!({ "events": [{ "session": "after-queued", "model_call": { "request_model": "small" } }] });
         self.post("/v1/events?wait=1", &event).await;
         stored.answer("session show queued")["session"]["entries"].take()
     }
@@ -95,6 +95,54 @@ async fn the_old_relay_works_with_todays_nodes() {
     let relay = Relay::start(&stored, &Binaries::in_directory(Version::V0_2.programs())).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
     assert_answers_as_recorded(&relay, &stored).await;
+    drop(relay);
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text() {
+    let stored = StoredCluster::unpack(Version::V0_2, &[]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    let old = Relay::start(&stored, &Binaries::in_directory(Version::V0_2.programs())).await;
+    let arguments = json!({ "command": "npm publish --tag quince" });
+    let ask = |id: &str| json!({ "id": id, "session": "upgraded", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
+    let hook = |id: &str| json!({ "hook_event_name": "PreToolUse", "session_id": "hooked", "tool_use_id": id, "tool_name": "Bash", "tool_input": arguments });
+    let renamed = |id: &str| json!({ "id": id, "session": "renamed", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
+    let mut pending = Vec::new();
+    for request in [ask("same"), renamed("first")] {
+        pending.push(old.post("/v1/ask", &request).await["index"].as_str().unwrap().to_owned());
+    }
+    let denial = old.post("/v1/hooks/claude-code", &hook("1")).await.to_string();
+    pending.push(denial.split_once("needs approval ").unwrap().1.chars().take_while(char::is_ascii_digit).collect());
+    let running = json!({ "session": "kim@acme.example", "tool": "Read", "arguments": { "file_path": "/srv/a" }, "timeout_ms": 30_000 });
+    old.post("/v1/ask", &running).await;
+    cluster.stop_all().await.unwrap();
+    let queued =
+        json!({ "events": [{ "session": "late", "intent_declared": {}, "payloads": [{ "name": "prompt", "text": "Peel a quince" }] }] });
+    let token = fs::read_to_string(&old.planned.token).unwrap();
+    assert_eq!(http::call(old.planned.address, "POST", "/v1/events", token.trim(), &queued.to_string()).await.unwrap().status, 202);
+    let store = old.planned.config.with_file_name("data").join("acme/records.redb");
+    drop(old);
+    let has_clear_text = || fs::read(&store).unwrap().windows(6).any(|window| window == b"quince");
+    assert!(has_clear_text());
+
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    let relay = Relay::start(&stored, &Binaries::beside_current().unwrap()).await;
+    assert!(!has_clear_text() && !store.with_extension("old").exists());
+    for index in pending {
+        stored.answer(&format!("approval grant {index} --reason upgrade --signer rita=cluster/keys/rita.key.pem"));
+    }
+    for request in [ask("same"), renamed("second")] {
+        assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow", "{request}");
+    }
+    assert_eq!(relay.post("/v1/hooks/claude-code", &hook("2")).await, json!({}));
+    let index = relay.post("/v1/ask", &running).await["index"].take();
+    let entry = stored.answer(&format!("log show {}", index.as_str().unwrap())).to_string();
+    assert!(entry.contains("kim@acme.example"), "a running session keeps its name: {entry}");
+    let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while !stored.ask(&today("proofline"), "session show late").out.contains("Peel a quince") {
+        assert!(std::time::Instant::now() < until, "the queued payload does not arrive");
+    }
     drop(relay);
     cluster.stop_all().await.unwrap();
 }

@@ -133,6 +133,18 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_stores_redacted_arguments_and_results() {
+    let guarded = Guarded::found().await;
+    let gateway = guarded.gateway();
+    let with = |tool: &str| Call { arguments: format!(r#"{{"url":"postgres://app:hunter2@db/{tool}"}}"#), ..call(tool) };
+    gateway.guarded(&with("drop"), Duration::ZERO, async { Ok::<_, String>("") }).await.unwrap_err();
+    gateway.guarded(&with("search"), Duration::ZERO, async { Ok::<_, String>("three rows") }).await.unwrap().unwrap();
+    gateway.close().await.unwrap();
+    let shown = guarded.governed.done(&["session", "show", "run-42", "--tenant", TENANT]).to_string();
+    assert!(["@db/drop", "@db/search", "three rows"].iter().all(|text| shown.contains(text)) && !shown.contains("hunter2"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
     let mut guarded = Guarded::found().await;
     let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
