@@ -2,6 +2,8 @@
 
 #[path = "build/canonical.rs"]
 mod canonical;
+#[path = "build/versions.rs"]
+mod versions;
 
 use std::{env, error::Error, path::PathBuf};
 
@@ -51,7 +53,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         let of = message(&messages, canonical::type_name(member))?;
         commands.push(Command { name: of.name(), fields: of.field.iter().map(|it| it.name()).collect() });
     }
-    std::fs::write(out.join("commands.rs"), dispatch(&commands) + &accessors(&commands))?;
+    std::fs::write(
+        out.join("commands.rs"),
+        dispatch(&commands) + &accessors(&commands) + &versions::stripping(&descriptors.file, &messages)?,
+    )?;
     std::fs::write(out.join("canonical.rs"), canonical::refills(&messages, "Event")? + &canonical::writing(message(&messages, "Facts")?)?)?;
     let enums = descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.enum_type);
     std::fs::write(out.join("labels.rs"), enums.map(label).collect::<Result<String, _>>()?)?;

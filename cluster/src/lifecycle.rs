@@ -4,12 +4,13 @@ use std::{
     fs,
     path::Path,
     process::ExitCode,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{Client, Profile, RetryPolicy};
-use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate};
+use proofline_client::{Client, Profile, RetryPolicy, Signatory, read_key, sign_command};
+use proofline_cluster::{Binaries, Cluster, ORIGIN, OutletKeyKind, Plan, PlannedRelay, RelaySettings, TENANT, Tls, terminate};
+use proofline_ledger::payloads::retention_floor;
 use proofline_proto::{shell, v1};
 
 /// File with the nodes' process ids, one per line, in node order.
@@ -17,6 +18,8 @@ const PROCESSES: &str = "processes";
 /// File with the relay's process id.
 const RELAY_PROCESS: &str = "relay-process";
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Days for which a new cluster keeps payloads, if its apply version allows so few.
+const RETENTION_DAYS: u32 = 30;
 /// The documented exit code for a degraded cluster.
 const DEGRADED: u8 = 7;
 
@@ -37,7 +40,9 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         plan.begin_under(apply_version)?;
         plan.add_outlet_key("ssf", OutletKeyKind::Rsa)?;
         plan.add_outlet_key("hook", OutletKeyKind::Ed25519)?;
-        Cluster::found(plan, binaries).await?
+        let cluster = Cluster::found(plan, binaries).await?;
+        set_retention(&cluster.plan, RETENTION_DAYS.max(retention_floor(apply_version))).await?;
+        cluster
     };
     let plan = cluster.plan.clone();
     let ids: Vec<String> = cluster.detach().iter().map(ToString::to_string).collect();
@@ -70,6 +75,15 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let endpoint = format!("http://{}/otlp/$(cat {})", relay.address, quoted(&relay.token));
     print_line!("\nOr they export OpenTelemetry, with nothing else to set:\n  export OTEL_EXPORTER_OTLP_ENDPOINT=\"{endpoint}\"");
     print_line!("\nTo put the shipped rules in force, those for coding agents among them:\n  {}", activation(&plan));
+    Ok(())
+}
+
+async fn set_retention(plan: &Plan, days: u32) -> Result<()> {
+    let signatory = |name: &str| anyhow::Ok(Signatory { operator_id: name.to_owned(), key: read_key(&plan.operator_key(name))? });
+    let retention = v1::SetRetention { tenant_id: TENANT.to_owned(), days, reason: "development cluster".to_owned() };
+    let expires = SystemTime::now() + Duration::from_secs(60);
+    let command = sign_command(ORIGIN, v1::command::Action::SetRetention(retention), expires, &[signatory("alice")?, signatory("bob")?])?;
+    Client::connect(&Profile::load(&plan.profile("admin"))?, RetryPolicy::default())?.submit(command).await?;
     Ok(())
 }
 

@@ -143,8 +143,12 @@ fn prepare(order: &RunOptions, name: &str, directory: &Path, namespaces: Vec<Nam
         binaries: Binaries::beside_current()?,
         planted: order.planted.as_deref(),
         earlier: order.earlier.as_deref(),
-        // What is to be upgraded begins as every release can.
-        apply_version: if order.faults.contains(&Fault::Upgrade) { 1 } else { proofline_ledger::limits::APPLY_VERSION },
+        // What is to be upgraded begins as every release can, and no release knows a draft.
+        apply_version: match (order.faults.contains(&Fault::Upgrade), &order.earlier) {
+            (true, _) => 1,
+            (false, Some(_)) => proofline_ledger::limits::APPLY_VERSION_FINAL,
+            (false, None) => proofline_ledger::limits::APPLY_VERSION,
+        },
     };
     Fleet::prepare(plan, namespaces, recorder.clone())
 }

@@ -62,7 +62,7 @@ pub(crate) fn apply<S: Store>(
     command: &PreparedCommand,
 ) -> Result<EntryIndex, ApplyError> {
     let spec = spec_of(&command.action);
-    versions::check_in_force(spec.version, ledger.log.version)?;
+    versions::check_command(&command.action, spec.version, ledger.log.version)?;
     let signed = &command.signed;
     if let Some(at) = nonces::used_by(writes, signed)? {
         let deferred = erasure::deferred_by(ledger, writes, &command.action, at)?;

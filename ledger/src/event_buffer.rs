@@ -21,7 +21,7 @@ pub(crate) struct EventBuffer {
 
 impl EventBuffer {
     /// Returns each event if it passes the stateless checks, or its rejection.
-    pub(crate) fn read(&mut self, batch: &[PreparedEvent]) -> &[ParsedEvent] {
+    pub(crate) fn read(&mut self, batch: &[PreparedEvent], version: u32) -> &[ParsedEvent] {
         self.events.resize_with(batch.len().max(self.events.len()), || Ok(v1::Event::default()));
         for (content, prepared) in self.events.iter_mut().zip(batch) {
             let exact = prepared.exact.as_deref().map_err(|rejected| *rejected);
@@ -29,7 +29,7 @@ impl EventBuffer {
             if content.is_err() {
                 *content = Ok(v1::Event::default());
             }
-            if let Some(rejected) = content.as_mut().ok().and_then(|event| exact.and_then(|exact| read(exact, event)).err()) {
+            if let Some(rejected) = content.as_mut().ok().and_then(|event| exact.and_then(|exact| read(exact, event, version)).err()) {
                 *content = Err(rejected);
             }
         }
@@ -45,14 +45,18 @@ impl EventBuffer {
     }
 }
 
-fn read(exact: &[u8], into: &mut v1::Event) -> Result<(), EventRejection> {
+fn read(exact: &[u8], into: &mut v1::Event, version: u32) -> Result<(), EventRejection> {
     if exact.len() > EVENT_BYTES_MAX {
         return Err(v1::RejectionReason::Oversize.into());
     }
-    // Protobuf has many encodings of one message; the ledger accepts only the canonical one, without unknown fields.
-    if exact.is_empty() || into.refill(exact).is_none() {
+    // Protobuf has many encodings of one message; the ledger accepts only the canonical one, without unknown fields. A field of a later
+    // apply version is unknown, as it is to the releases before that version.
+    if exact.is_empty() || into.refill(exact).is_none() || into.strip_later_fields(version) != 0 {
         // An oversized list takes precedence over a non-canonical encoding as the recorded reason.
-        let too_long = v1::Event::decode(exact).ok().and_then(|event| event::check_lists(&event).err());
+        let too_long = v1::Event::decode(exact).ok().and_then(|mut event| {
+            event.strip_later_fields(version);
+            event::check_lists(&event).err()
+        });
         return Err(too_long.unwrap_or_else(EventRejection::encoding));
     }
     event::check_lists(into)?;

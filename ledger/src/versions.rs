@@ -2,7 +2,7 @@
 //!
 //! Genesis sets the first one, and a command raises it from the next entry on. Replay sees the same versions at the same entries, so
 //! earlier entries stay identical byte for byte. A feature is refused until its version is active, just as an older release would refuse
-//! it. Commands declare their version in their rows; all other items are listed here.
+//! it. Commands declare their version in their rows, new fields of commands and events in their protobuf comments, and all other items here.
 
 use proofline_proto::v1::{self, AccessKind};
 
@@ -33,6 +33,11 @@ fn needed(item: &PreparedItem) -> u32 {
 /// Refuses an item that needs a later version than the active one.
 pub(crate) fn check(item: &PreparedItem, in_force: u32) -> Result<(), Refusal> {
     check_in_force(needed(item), in_force)
+}
+
+/// Refuses a command whose row, or one of whose fields, needs a later version than the active one.
+pub(crate) fn check_command(action: &v1::command::Action, declared: u32, in_force: u32) -> Result<(), Refusal> {
+    check_in_force(v1::Command { action: Some(action.clone()) }.strip_later_fields(in_force).max(declared), in_force)
 }
 
 /// Refuses a feature whose version is not active yet.

@@ -168,6 +168,8 @@ def check_registrations(data, checkpoint):
 def erasure(entry):
     """Whom a proven command erased."""
     command = decode(protobuf.COMMAND, entry.body["command"])
+    if command["one_of"] == "erase_payloads":
+        return command["erase_payloads"]
     of = command["erase_subject"] if command["one_of"] == "erase_subject" else None
     return of and (of["tenant_id"], of["issuer"], of["subject"])
 
@@ -178,6 +180,30 @@ def subject_of(event, commitment):
         return (event["tenant_id"], issuer, subject) if space and subject else None
     initiator = (event["attribution"] or {}).get("initiator")
     return initiator and (event["tenant_id"], initiator["issuer"], initiator["subject"])
+
+
+def owners_of(event, commitment):
+    subject = subject_of(event, commitment)
+    if not subject or not commitment["key_ref"].startswith("owners:"):
+        return []
+    owners = [owner for owner in commitment["key_ref"][7:].split(" ") if owner][:64]
+    return [(*subject[:2], owner.replace("%20", " ").replace("%25", "%")) for owner in owners]
+
+
+def content_bytes(commitment):
+    dropped = re.fullmatch(r"dropped:(?:queue_full|quota_exceeded|disk_error|not_erasable):\+?([0-9]+)", commitment["location"])
+    return int(dropped[1]) if dropped and commitment["size_bytes"] == 0 and int(dropped[1]) < 2**64 else commitment["size_bytes"]
+
+
+def is_erased(erased, by, index, event, commitment):
+    if not isinstance(erased, dict):
+        return by > index and erased in [subject_of(event, commitment), *owners_of(event, commitment)]
+    if erased["tenant_id"] != event["tenant_id"]:
+        return False
+    in_session = bool(event["session"]) and event["session"]["session_id"] in erased["session_ids"]
+    if in_session and commitment["digest"] in erased["digests"]:
+        return True
+    return by > index and (erased["entry_index"] == index if erased["entry_index"] else in_session)
 
 
 def check_payloads(files, found, erasures):
@@ -195,11 +221,11 @@ def check_payloads(files, found, erasures):
             content = contents.pop(f"payloads/{one['index']}-{one['digest'].hex()}", None)
             if commitment["algorithm"] != 1:
                 raise Undecided("payloads", "algorithm")
-            if content is None or len(content) != commitment["size_bytes"] or len(one["salt"]) != 32:
+            if content is None or len(content) != content_bytes(commitment) or len(one["salt"]) != 32:
                 raise Wrong("payloads", "no content, another size, or no salt")
             if blake3.blake3(content, key=one["salt"]).digest() != one["digest"]:
                 raise Wrong("payloads", "another content or salt")
-        elif one["erased_by"] <= one["index"] or erasures.get(one["erased_by"], ()) != subject_of(event, commitment):
+        elif not is_erased(erasures.get(one["erased_by"], ()), one["erased_by"], one["index"], event, commitment):
             raise Wrong("payloads", "not erased there")
     if contents:
         raise Wrong("payloads", "contents of which nothing is said")

@@ -21,6 +21,7 @@ mod query;
 mod query_result;
 mod review;
 mod rules;
+mod search;
 mod session;
 mod signing;
 mod suggestion;
@@ -70,6 +71,8 @@ pub(crate) enum Command {
     /// Query the log, show one entry, and follow new ones
     #[command(subcommand)]
     Log(log::LogCommand),
+    /// Find prompts and tool calls by their content
+    Search(search::SearchArguments),
     /// Trace a session, agent or resource: on whose authority, and what it touched
     Lineage(lineage::LineageArguments),
     /// Explain an action, and review authority, access, coverage and missing outcomes
@@ -137,6 +140,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Command::Console(it) => console::run(it, connect).await,
         Command::Session(it) => session::run(it, &connect()?).await,
         Command::Log(it) => log::run(it, &connect()?, global.output).await,
+        Command::Search(it) => search::run(it, connect).await,
         Command::Lineage(it) => lineage::run(it, &connect()?, global.output).await,
         Command::Review(it) => review::run(it, &connect()?).await,
         Command::Contain(it) => contain::run(it, &connect()?, global.output).await,

@@ -182,6 +182,13 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
 }
 
 fn hint_of_refusal(refusal: &Refusal) -> Option<&'static str> {
+    let is_draft = refusal.number("needed").is_some_and(|needed| needed > proofline_ledger::limits::APPLY_VERSION_FINAL.into());
+    if refusal.reason == Reason::LaterApplyVersion && is_draft {
+        return Some("that version is still a draft. For a log that you will delete, give `proofline cluster upgrade` --to and --draft");
+    }
+    if refusal.reason == Reason::BelowRetentionFloor && refusal.number("floor_days").is_some_and(|floor| floor > 1) {
+        return Some("a shorter retention needs apply version 3");
+    }
     hint_of_reason(refusal.reason).or_else(|| hint_of_code(refusal.code))
 }
 

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Result;
 use proofline_client::Link;
+use proofline_ledger::limits::{APPLY_VERSION, APPLY_VERSION_FINAL};
 use proofline_proto::{logs as log_numbers, v1};
 use proofline_verifier::escape;
 use schemars::JsonSchema;
@@ -76,10 +77,14 @@ impl ClusterStatus {
 /// Describes the apply version in force, and what blocks an upgrade.
 pub fn version(status: &v1::ClusterStatusResponse) -> String {
     let answering = status.nodes.iter().filter(|node| node.error.is_empty());
-    let known = |node: &v1::NodeStatus| node.apply_version_known.max(1);
-    let newest = answering.clone().map(known).max().unwrap_or_default();
     // The first release does not report it.
     let in_force = status.apply_version.max(1);
+    // A draft is no upgrade to suggest.
+    let known = |node: &v1::NodeStatus| match node.apply_version_known.max(1) {
+        known @ ..=APPLY_VERSION => known.min(APPLY_VERSION_FINAL.max(in_force)),
+        later => later,
+    };
+    let newest = answering.clone().map(known).max().unwrap_or_default();
     let old: Vec<_> = answering.clone().filter(|node| known(node) < in_force).map(|node| node.name.as_str()).collect();
     if !old.is_empty() {
         return format!("{in_force}, WHICH {} DOES NOT KNOW: install a newer release there", old.join(", "));

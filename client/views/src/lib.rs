@@ -36,6 +36,7 @@ pub mod retention;
 pub mod review;
 pub mod rules;
 mod schema;
+pub mod search;
 pub mod session;
 
 pub use basis::{Basis, WithBasis};

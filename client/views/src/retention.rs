@@ -1,14 +1,19 @@
 //! What keeps or destroys payloads: holds, retention and erasures.
 
-use anyhow::Result;
-use proofline_client::Link;
-use proofline_proto::v1;
+use anyhow::{Context as _, Result, bail};
+use proofline_client::{CallError, Link, Reason};
+use proofline_proto::{
+    content::{RELAY_COPY_S, RELAY_TELEMETRY_COPY_S},
+    v1,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::{
     basis::WithBasis,
+    clock::{SECOND_NS, now_ns},
     connection::{Connection, Listing},
+    describe,
     json::{Proto, deref_to_message},
 };
 
@@ -45,11 +50,32 @@ pub async fn retention(tenant: &str, connection: &Connection) -> Result<WithBasi
     Ok(connection.reported(Retention { report }))
 }
 
-/// The erasure of one subject's payloads, on each node.
+/// The erasure of the payloads of a subject, a session or an entry, on each node.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Erasure {
     #[serde(flatten)]
     response: Proto<v1::GetErasureResponse>,
+    /// When running relays have destroyed their copies; absent if nothing was erased.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relay_copies: Option<RelayDeadline>,
+    /// The same for content that arrived as telemetry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relay_telemetry_copies: Option<RelayDeadline>,
+}
+
+/// The time by which a running relay has destroyed what it delivered before an erasure. Relays are not asked.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RelayDeadline {
+    pub destroyed_by: String,
+    /// Whether that time has passed, by this machine's clock.
+    pub passed: bool,
+}
+
+impl RelayDeadline {
+    fn after(erased_unix_ns: u64, seconds: u64, now_unix_ns: u64) -> Self {
+        let deadline = erased_unix_ns.saturating_add(seconds * SECOND_NS);
+        Self { destroyed_by: describe::time(deadline), passed: now_unix_ns >= deadline }
+    }
 }
 
 deref_to_message!(Erasure, response, v1::GetErasureResponse);
@@ -61,6 +87,43 @@ impl Erasure {
 }
 
 pub async fn erasure(request: v1::GetErasureRequest, connection: &Connection) -> Result<WithBasis<Erasure>> {
-    let response = Proto(connection.client.erasure(request).await?);
-    Ok(connection.reported(Erasure { response }))
+    let response = Proto(get_erasure(request, connection).await?);
+    let deadline = |seconds| (response.erased_by != 0).then(|| RelayDeadline::after(response.erased_unix_ns, seconds, now_ns()));
+    let (relay_copies, relay_telemetry_copies) = (deadline(RELAY_COPY_S), deadline(RELAY_TELEMETRY_COPY_S));
+    Ok(connection.reported(Erasure { response, relay_copies, relay_telemetry_copies }))
+}
+
+/// Asks a node for the command that erases an entry, or a session with those of its sub-agents. It has no ground yet.
+pub async fn erasure_command(request: v1::GetErasureRequest, connection: &Connection) -> Result<WithBasis<v1::ErasePayloads>> {
+    let response = get_erasure(v1::GetErasureRequest { with_command: true, ..request.clone() }, connection).await?;
+    let command = response.command.context("the node returned no command")?;
+    let has_session = request.session_id.is_empty() || command.session_ids.contains(&request.session_id);
+    if command.tenant_id != request.tenant_id || command.entry_index != request.entry_index || !has_session {
+        bail!("the node returned a command that erases something else");
+    }
+    Ok(connection.reported(command))
+}
+
+async fn get_erasure(request: v1::GetErasureRequest, connection: &Connection) -> Result<v1::GetErasureResponse> {
+    let names_payloads = request.entry_index != 0 || !request.session_id.is_empty();
+    match connection.client.erasure(request).await {
+        // Earlier releases see a request without a subject.
+        Err(CallError::Refused(refusal))
+            if names_payloads && refusal.reason == Reason::Malformed && refusal.message.ends_with("no subject") =>
+        {
+            bail!("erasing a session or an entry needs nodes of release 0.3.0 or later, and {} runs an earlier one", connection.node())
+        }
+        other => Ok(other?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_deadline_of_relays_passes_at_its_time_and_not_before() {
+        let passed = |now_s: u64| RelayDeadline::after(100 * SECOND_NS, 600, now_s * SECOND_NS).passed;
+        assert_eq!([passed(699), passed(700)], [false, true]);
+    }
 }

@@ -10,7 +10,7 @@ use crate::{
     json::Document,
     lineage, outlet, registry,
     report::{self, admin, evidence, ingest},
-    retention, review, rules, session,
+    retention, review, rules, search, session,
 };
 
 macro_rules! documents {
@@ -90,6 +90,7 @@ documents! {
     "proofline.rule-test/v1" => report::rules::RuleTest,
     "proofline.rule/v1" => rules::RuleDetail,
     "proofline.rules/v1" => rules::ActivatedRules,
+    "proofline.search/v1" => search::SearchResult,
     "proofline.servers/v1" => registry::ServerList,
     "proofline.session/v1" => session::SessionDetail,
     "proofline.sessions/v1" => session::SessionList,

@@ -52,7 +52,7 @@ pub(crate) fn apply<S: Store>(
     check_key(&collector, &batch.statement.public_key)?;
     let hour = quota::reserve(ledger, writes, collector.registration, batch.events.len())?;
     let mut room = std::mem::take(&mut ledger.scratch.events);
-    let contents = room.read(&batch.events);
+    let contents = room.read(&batch.events, ledger.log.version);
     let quota = hour.admit(ledger, writes, contents)?;
     let receipt = BatchApplier { batch, collector, quota, lane, lane_key }.take(ledger, writes, contents)?;
     room.trim();

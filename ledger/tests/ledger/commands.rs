@@ -230,7 +230,7 @@ fn a_genesis_that_one_person_could_take_over_is_refused() {
     assert!(refused(|it| it.log_public_key = it.nodes[0].public_key.clone()));
     assert!(refused(|it| it.origin = "has space".to_owned()));
     assert!(refused(|it| it.apply_version = 0));
-    assert!(refused(|it| it.apply_version = 3));
+    assert!(refused(|it| it.apply_version = proofline_ledger::limits::APPLY_VERSION + 1));
     let mut world = World::new();
     assert!(matches!(world.apply(Item::Genesis(genesis())), Outcome::Refused(Refusal::AlreadyBegun { .. })));
 }

@@ -31,5 +31,6 @@ mod rules;
 mod second_version;
 mod sessions;
 mod succession;
+mod third_version;
 mod versions;
 mod world;

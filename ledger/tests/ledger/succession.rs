@@ -44,7 +44,7 @@ fn succeed(world: &mut World, ending: LogEnd) -> Result<v1::Predecessor, Success
     Ok(*listing::genesis(&world.store, world.ledger.tree_size().log()).unwrap().unwrap().predecessor.unwrap())
 }
 
-fn change(world: &mut World, collector: &mut Collector) {
+pub fn change(world: &mut World, collector: &mut Collector) {
     let ending = end(world);
     succeed(world, ending).unwrap();
     collector.origin = world.origin();

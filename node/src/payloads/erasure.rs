@@ -51,6 +51,13 @@ pub struct ErasureStatus {
     pub is_rewritten: bool,
 }
 
+/// A deleted row of [`PAYLOADS`].
+pub(super) struct DeletedRow {
+    pub(super) key: Vec<u8>,
+    /// The key prefixes of its links.
+    pub(super) links: Vec<Vec<u8>>,
+}
+
 impl Vault {
     /// Destroys the keys for the next batch of erasures that this store has not applied, and returns the batch's size. Call it from the
     /// writer thread until it returns 0.
@@ -149,7 +156,8 @@ impl Vault {
         }
         if !past.is_empty() {
             let mut batch = WriteBatch::default();
-            self.remove(&mut batch, tenant, &past)?;
+            let deleted = self.remove(&mut batch, tenant, &past)?;
+            self.note_expired(&mut batch, &deleted, now)?;
             for (index, digest) in &past {
                 batch.delete_cf(self.family(PLACES)?, super::entries::copy_key(*index, digest));
             }
@@ -186,20 +194,19 @@ impl Vault {
         Ok(row.and_then(|row| row.as_slice().try_into().ok().map(u64::from_be_bytes)).unwrap_or(0))
     }
 
-    /// Adds the deletion of some of one tenant's payloads to an atomic batch, and returns the keys of their encrypted rows.
+    /// Adds the deletion of some of one tenant's payloads to an atomic batch, and returns those that were stored.
     pub(super) fn remove(
         &self,
         batch: &mut WriteBatch,
         tenant: &str,
         removed: &[(EntryIndex, [u8; 32])],
-    ) -> Result<Vec<Vec<u8>>, VaultError> {
-        let (mut totals, mut sealed) = (self.totals_row(tenant)?, Vec::new());
+    ) -> Result<Vec<DeletedRow>, VaultError> {
+        let (mut totals, mut deleted) = (self.totals_row(tenant)?, Vec::new());
         for (index, digest) in removed {
             let place_key = location_key(tenant, *index, digest);
             let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else { continue };
             let key = payload_key(&place.subject, place.since, *index, digest);
             batch.delete_cf(self.family(PAYLOADS)?, &key);
-            sealed.push(key);
             for link in &place.links {
                 batch.delete_cf(self.family(PLACES)?, link_key(link, *index, digest));
             }
@@ -207,9 +214,10 @@ impl Vault {
             batch.delete_cf(self.family(PLACES)?, &place_key);
             let TotalsRow { payloads, bytes } = totals;
             totals = TotalsRow { payloads: payloads.saturating_sub(1), bytes: bytes.saturating_sub(place.bytes) };
+            deleted.push(DeletedRow { key, links: place.links });
         }
         batch.put_cf(self.family(TOTALS)?, tenant_prefix(tenant), totals.encode_to_vec());
-        Ok(sealed)
+        Ok(deleted)
     }
 
     pub(super) fn rewrites(&self, stage: ErasureStage, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {

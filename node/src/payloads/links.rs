@@ -2,16 +2,17 @@
 //!
 //! They share their keys with payloads that stay, so they can be decrypted until their rows are deleted and the files are rewritten. Only
 //! then does the erasure count as carried out. Links find the rows: one from each owner and from the session to each payload.
+//! Expired payloads have no links, but stay in files for up to a week, so their key ranges are remembered for longer than that.
 
 use std::collections::BTreeMap;
 
-use proofline_ledger::{EntryIndex, ErasureScope, payloads::ScopeErasure};
+use proofline_ledger::{EntryIndex, ErasureScope, UnixNanos, payloads::ScopeErasure};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::{
     ErasureStatus, Vault, VaultError,
-    erasure::ROWS_PER_STEP,
+    erasure::{DeletedRow, ROWS_PER_STEP},
     rows::{
         ERASED, ErasedRow, ErasureStage, PLACES, REWRITES, RewriteRow, entry_of, link_key, link_prefix, rewrite_key, scope_id,
         subject_of_rewrite, tenant_prefix,
@@ -20,6 +21,9 @@ use super::{
 
 /// Length of the prefix that the rows under one encryption key share.
 const GENERATION_BYTES: usize = 40;
+/// Days for which the ranges of expired payloads are kept: twice the period of compaction, and the current day.
+const EXPIRED_DAYS: u64 = 15;
+const DAY_NS: u64 = 86_400 * 1_000_000_000;
 
 impl Vault {
     /// Adds to a batch the record that refuses later uploads, and the deletion that is now due.
@@ -64,17 +68,17 @@ impl Vault {
         linked.retain(|(_, digest)| row.digest.is_empty() || row.digest == digest);
         let mut batch = WriteBatch::default();
         let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
-        for sealed in self.remove(&mut batch, &row.tenant, &linked)? {
-            let generation = sealed.iter().take(GENERATION_BYTES).copied().collect();
-            // The links are in the order of their entries, as are the rows of one generation.
-            let range = ranges.entry(generation).or_insert_with(|| RewriteRow { from: sealed.clone(), ..RewriteRow::default() });
-            range.to = [&sealed[..], &[0]].concat();
+        for row in self.remove(&mut batch, &row.tenant, &linked)? {
+            row.extend(ranges.entry(row.generation().to_vec()).or_default());
         }
         let range_key = rewrite_key(ErasureStage::RewriteRange, &id, row.index);
-        for range in ranges.values() {
-            batch.put_cf(self.family(REWRITES)?, [&range_key[..], &range.from].concat(), range.encode_to_vec());
+        let last = links.last().filter(|_| links.len() == ROWS_PER_STEP);
+        let expired =
+            if last.is_none() { self.expired_ranges(row.to.split_last_chunk::<8>().map_or(&[], |(link, _)| link))? } else { Vec::new() };
+        for range in ranges.values().chain(&expired) {
+            batch.put_cf(self.family(REWRITES)?, [&range_key[..], &range.from, &range.to].concat(), range.encode_to_vec());
         }
-        if let Some(last) = links.last().filter(|_| links.len() == ROWS_PER_STEP) {
+        if let Some(last) = last {
             batch.put_cf(self.family(REWRITES)?, &key, RewriteRow { from: [&last[..], &[0]].concat(), ..row }.encode_to_vec());
         } else {
             batch.delete_cf(self.family(REWRITES)?, &key);
@@ -85,6 +89,44 @@ impl Vault {
             }
         }
         self.write(batch).map(|()| true)
+    }
+
+    /// Adds the key ranges of expired rows to a batch, and the removal of the ranges that compaction has covered by now.
+    pub(super) fn note_expired(&self, batch: &mut WriteBatch, expired: &[DeletedRow], now: UnixNanos) -> Result<(), VaultError> {
+        let today = now.0 / DAY_NS;
+        let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
+        for (row, link) in expired.iter().flat_map(|row| row.links.iter().map(move |link| (row, link))) {
+            let key = [&expired_key(today)[..], link, row.generation()].concat();
+            let mut range = match ranges.remove(&key) {
+                Some(range) => range,
+                None => self.row(REWRITES, &key)?.unwrap_or_default(),
+            };
+            row.extend(&mut range);
+            ranges.insert(key, range);
+        }
+        for (key, range) in ranges {
+            batch.put_cf(self.family(REWRITES)?, key, range.encode_to_vec());
+        }
+        let (first, kept) = (expired_key(0), expired_key(today.saturating_sub(EXPIRED_DAYS)));
+        if !self.keys_in(REWRITES, &first, &kept, 1)?.is_empty() {
+            batch.delete_range_cf(self.family(REWRITES)?, first, kept);
+        }
+        Ok(())
+    }
+
+    /// Returns the key ranges of the expired payloads that a link prefix led to.
+    fn expired_ranges(&self, link: &[u8]) -> Result<Vec<RewriteRow>, VaultError> {
+        let (mut ranges, mut next_day) = (Vec::new(), 0);
+        while let Some(first) = self.keys_in(REWRITES, &expired_key(next_day), &expired_key(u64::MAX), 1)?.pop() {
+            let day = first.get(1..).and_then(|rest| rest.first_chunk()).ok_or(VaultError::Damaged { what: REWRITES })?;
+            let day = u64::from_be_bytes(*day);
+            let from = [&expired_key(day)[..], link].concat();
+            for key in self.keys_in(REWRITES, &from, &[&from[..], &[u8::MAX; GENERATION_BYTES + 1]].concat(), usize::MAX)? {
+                ranges.extend(self.row(REWRITES, &key)?);
+            }
+            next_day = day + 1;
+        }
+        Ok(ranges)
     }
 
     /// Returns this node's progress on the latest erasure of a scope.
@@ -104,4 +146,24 @@ impl Vault {
         }
         Ok(ErasureStatus { by: row.index, unix_ns: row.destroyed_unix_ns, keys: 0, is_rewritten: true })
     }
+}
+
+impl DeletedRow {
+    fn generation(&self) -> &[u8] {
+        self.key.get(..GENERATION_BYTES).unwrap_or(&self.key)
+    }
+
+    /// Extends a key range, which may be empty, to include the row.
+    fn extend(&self, range: &mut RewriteRow) {
+        if range.from.is_empty() || self.key < range.from {
+            range.from.clone_from(&self.key);
+        }
+        if self.key >= range.to {
+            range.to = [&self.key[..], &[0]].concat();
+        }
+    }
+}
+
+fn expired_key(day: u64) -> Vec<u8> {
+    [&[ErasureStage::Expired as u8][..], &day.to_be_bytes()].concat()
 }

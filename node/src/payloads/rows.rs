@@ -123,7 +123,7 @@ pub(super) struct RewriteRow {
     /// The erasure: keys from before it are destroyed.
     #[prost(uint64, tag = "2")]
     pub(super) index: u64,
-    /// For [`ErasureStage::DeleteLinked`], the keys of [`PLACES`] that are left to visit; for [`ErasureStage::RewriteRange`], the keys of
+    /// For [`ErasureStage::DeleteLinked`], the keys of [`PLACES`] that are left to visit; for the later stages, the keys of
     /// [`PAYLOADS`] to compact.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) from: Vec<u8>,
@@ -146,6 +146,8 @@ pub(super) enum ErasureStage {
     DeleteLinked = 2,
     /// The files that contained such rows must be compacted. One row per key range.
     RewriteRange = 3,
+    /// No work, unless an erasure comes: expired rows that files may still contain. One row per day, link prefix and encryption key.
+    Expired = 4,
 }
 
 /// A row of [`TOTALS`].

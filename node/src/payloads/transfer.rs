@@ -19,6 +19,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent single calls of one batch. The other node admits 16.
 const SINGLE_CALLS_MAX: usize = 4;
 
+type SaltAndContent = (Vec<u8>, Vec<u8>);
+
 /// Stores a batch on another node, and returns one result for each payload.
 pub(crate) async fn store_on(peers: &Peers, node: u64, payloads: Vec<HeldPayload>) -> Vec<Result<(), Status>> {
     let (count, until) = (payloads.len(), Instant::now() + PEER_TIMEOUT);
@@ -45,7 +47,7 @@ pub(crate) async fn fetch_from(peers: &Peers, node: u64, payloads: &[CommittedPa
         }
         Err(status) => vec![Err(status); places.len()],
     };
-    let verified = |(payload, fetched): (&CommittedPayload, Result<(Vec<u8>, Vec<u8>), Status>)| match fetched {
+    let verified = |(payload, fetched): (&CommittedPayload, Result<SaltAndContent, Status>)| match fetched {
         Ok((salt, content)) => match payload.check(&salt, &content) {
             Ok(()) => Ok(Some(DecryptedPayload { salt, content: content.into() })),
             Err(wrong) => {

@@ -1,5 +1,7 @@
 //! The payload store of one node: what is stored, what an erasure leaves on the disk, and what retention deletes.
 
+mod batches;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -32,6 +34,10 @@ impl PayloadFixture {
 
     /// Appends an event of a subject that commits to a content.
     fn commit(&mut self, subject: &str, content: &[u8]) -> CommittedPayload {
+        self.commit_in(&format!("of-{subject}"), subject, "", content)
+    }
+
+    fn commit_in(&mut self, session: &str, subject: &str, key_ref: &str, content: &[u8]) -> CommittedPayload {
         let digest = blake3::keyed_hash(&SALT, content).as_bytes().to_vec();
         let algorithm = v1::CommitmentAlgorithm::Blake3Keyed.into();
         let initiator = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: subject.to_owned(), ..Default::default() };
@@ -39,13 +45,19 @@ impl PayloadFixture {
             event_id: vec![7; 16],
             tenant_id: TENANT.to_owned(),
             vantage: v1::Vantage::GatewayObserved.into(),
-            session: Some(v1::SessionRef { session_id: format!("of-{subject}"), ..Default::default() }),
+            session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
             attribution: Some(v1::Attribution {
                 initiator: Some(initiator),
                 agent: Some(v1::Agent { agent_id: "agent".to_owned(), ..Default::default() }),
                 ..Default::default()
             }),
-            payloads: vec![v1::Commitment { algorithm, digest: digest.clone(), size_bytes: content.len() as u64, ..Default::default() }],
+            payloads: vec![v1::Commitment {
+                algorithm,
+                digest: digest.clone(),
+                size_bytes: content.len() as u64,
+                key_ref: key_ref.to_owned(),
+                ..Default::default()
+            }],
             body: Some(v1::event::Body::RunStarted(v1::RunStarted::default())),
             ..Default::default()
         };
@@ -71,7 +83,7 @@ impl PayloadFixture {
                 more => count += more,
             }
         }
-        while vault.remove_erased().unwrap() {}
+        while vault.remove_linked(now_unix_ns).unwrap() || vault.remove_erased().unwrap() {}
         assert!(vault.rewrite().unwrap());
         count
     }

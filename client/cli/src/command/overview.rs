@@ -5,16 +5,17 @@ use clap::{Subcommand as _, builder::Styles};
 use super::Command;
 
 /// Everyday questions, and the command for each.
-const QUESTIONS: [(&str, &str); 5] = [
+const QUESTIONS: [(&str, &str); 6] = [
     ("For whom did this agent act?", "proofline log query --agent ID"),
     ("What touched this record?", "proofline log query --resource URI"),
     ("What was denied, and why?", "proofline log query --agent ID --verdict deny"),
     ("What did this session do?", "proofline session show ID"),
+    ("Who ran this command?", "proofline search TEXT"),
     ("Is it stopped?", "proofline contain list"),
 ];
 /// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Commands to look things up", &["console", "session", "log", "lineage", "review"]),
+    ("Commands to look things up", &["console", "session", "log", "search", "lineage", "review"]),
     ("Commands to control agents", &["contain", "incident", "approval", "rules", "agent"]),
     ("Commands to send events", &["event", "payload"]),
     ("Commands to prove and verify", &["evidence"]),

@@ -1,5 +1,6 @@
 //! `proofline payload`
 
+mod erasure;
 pub(crate) mod hold;
 pub(crate) mod retention;
 
@@ -14,16 +15,14 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use proofline_client::{PayloadRead, SessionName, commit_to};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{content::DroppedPayload, v1};
 use proofline_verifier::{EntryIndex, LogEntry, escape};
 use proofline_views::{
-    self as views, Connection, Proto, describe,
+    Connection, Proto,
     report::ingest::{PayloadCommitment, PayloadDownload, PayloadUpload, PayloadUploads},
 };
 
-use super::signing::submit;
 use crate::{
-    arguments::SigningArguments,
     exit::{Exit, UsageError},
     output::{CommandOutput, table},
     payload_record::PayloadRecord,
@@ -44,14 +43,13 @@ pub(crate) enum PayloadCommand {
     /// Read a payload, verify it against its entry, and write it to a file; the log records the read
     #[command(after_help = "Example:\n  proofline payload get 41 --name prompt --out prompt.txt --purpose case-7")]
     Get(GetArguments),
-    /// Destroy all payloads of a person or another principal on every node, for good; takes two registrars
+    /// Destroy the payloads of a person, a session or an entry on every node, for good; takes two registrars
+    Erase(erasure::EraseArguments),
+    /// Show whether the payloads of a person, a session or an entry are erased on each node; exit code 7 while an erasure is in progress
     #[command(
-        after_help = "Example:\n  proofline payload erase --issuer https://idp.acme.example --subject 00u1 --tenant acme --ground 'request 7' --signer alice=alice.key.pem --signer bob=bob.key.pem\n\nEntries and proofs stay valid. A hold on anything of the subject defers the erasure (`proofline payload hold list`)."
+        after_help = "Examples:\n  proofline payload status --issuer https://idp.acme.example --subject 00u1 --tenant acme\n  proofline payload status --entry 41 --tenant acme"
     )]
-    Erase(EraseArguments),
-    /// Show whether a person's payloads are erased on each node; exit code 7 while an erasure is in progress
-    #[command(after_help = "Example:\n  proofline payload status --issuer https://idp.acme.example --subject 00u1 --tenant acme")]
-    Status(SubjectArguments),
+    Status(erasure::TargetArguments),
     /// Protect payloads from erasure: legal holds
     #[command(subcommand)]
     Hold(hold::HoldCommand),
@@ -112,42 +110,13 @@ pub(crate) struct GetArguments {
     purpose: String,
 }
 
-/// A principal within a tenant.
-#[derive(Debug, Args)]
-pub(crate) struct SubjectArguments {
-    /// Tenant
-    #[arg(long, env = "PROOFLINE_TENANT")]
-    tenant: String,
-    /// Identity provider that the subject belongs to
-    #[arg(long, default_value = "")]
-    issuer: String,
-    /// Subject of the person, as in events
-    #[arg(long)]
-    subject: String,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct EraseArguments {
-    #[command(flatten)]
-    subject: SubjectArguments,
-    /// Reason, recorded in the log
-    #[arg(long)]
-    ground: String,
-    #[command(flatten)]
-    signing: SigningArguments,
-}
-
 pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         PayloadCommand::Commit(it) => commit(&it),
         PayloadCommand::Put(it) => put(it, &connect()?).await,
         PayloadCommand::Get(it) => get(&it, &connect()?).await,
-        PayloadCommand::Erase(it) => {
-            let EraseArguments { subject: SubjectArguments { tenant, issuer, subject }, ground, signing } = it;
-            let erase = v1::EraseSubject { tenant_id: tenant, issuer, subject, ground };
-            submit(Action::EraseSubject(erase), &signing, &connect()?).await
-        }
-        PayloadCommand::Status(it) => erasure(it, &connect()?).await,
+        PayloadCommand::Erase(it) => erasure::erase(it, &connect()?).await,
+        PayloadCommand::Status(it) => erasure::status(it, &connect()?).await,
         PayloadCommand::Hold(it) => hold::run(it, &connect()?).await,
         PayloadCommand::Retention(it) => retention::run(it, &connect()?).await,
     }
@@ -239,7 +208,10 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
             Ok(CommandOutput::new(format!("payload erased at index {by}\n"), erased).with_exit(Exit::Failed))
         }
         PayloadRead::NotHeld(reason) => {
-            let text = format!("the ledger does not have the payload ({})\n", reason.as_str());
+            let text = match DroppedPayload::of(commitment) {
+                Some(dropped) => format!("the collector dropped the payload of {} bytes ({})\n", dropped.bytes, dropped.reason.name()),
+                None => format!("the ledger does not have the payload ({})\n", reason.as_str()),
+            };
             Ok(CommandOutput::new(text, PayloadDownload::NotHeld { index: index.into(), not_held: reason.as_str() })
                 .with_exit(Exit::Failed))
         }
@@ -249,35 +221,4 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
 fn write_new(path: &Path, content: &[u8]) -> Result<()> {
     let write = || File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(content);
     write().with_context(|| path.display().to_string())
-}
-
-async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<CommandOutput> {
-    let request =
-        v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject, ..Default::default() };
-    let found = views::retention::erasure(request, connection).await?.value;
-    if found.erased_by == 0 {
-        return Ok(CommandOutput::new("never erased\n".to_owned(), found));
-    }
-    let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
-    let rows = found.nodes.iter().map(|node| {
-        let state = match (node.error.as_str(), is_done(node)) {
-            ("", true) => format!("destroyed at {}", describe::time(node.destroyed_unix_ns)),
-            ("", false) => "not yet".to_owned(),
-            (error, _) => format!("no answer: {error}"),
-        };
-        let files = match (is_done(node), node.rewritten) {
-            (false, _) => "",
-            (true, true) => "written again",
-            (true, false) => "not written again yet",
-        };
-        [node.node_id.to_string(), node.name.clone(), state, files.to_owned(), node.keys.to_string()]
-    });
-    let at = describe::time(found.erased_unix_ns);
-    let text = format!(
-        "erased at index {}, committed at {at}\n{}",
-        found.erased_by,
-        table(["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"], rows)
-    );
-    let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
-    Ok(CommandOutput::new(text, found).with_exit(exit))
 }

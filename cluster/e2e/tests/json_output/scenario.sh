@@ -143,6 +143,8 @@ run access collector head gateway
 run payload retention show
 run payload status --issuer "$issuer" --subject dana
 run payload get "$pending" --out read.json
+run payload status --entry "$pending"
+run search amount --results
 run rules show
 run rules show refunds
 run rules show built-in/contained

@@ -40,6 +40,7 @@ mod evidence;
 mod imports;
 mod mixed;
 mod packages;
+mod payloads;
 mod relay;
 mod rules;
 mod stored;

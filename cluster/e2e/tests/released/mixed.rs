@@ -21,7 +21,7 @@ const OLD: usize = 2;
 
 pub(crate) struct Mixed {
     pub(crate) cluster: Cluster,
-    release: Arc<Release>,
+    pub(crate) release: Arc<Release>,
 }
 
 impl Mixed {
@@ -44,7 +44,7 @@ impl Mixed {
     }
 
     /// Runs a command that is to succeed, and returns what it said.
-    fn done(&self, program: &Path, line: &str) -> Value {
+    pub(crate) fn done(&self, program: &Path, line: &str) -> Value {
         let said = self.run(program, line);
         assert_eq!(said.code, Some(0), "{} {line}: {}{}", program.display(), said.out, said.err);
         said.json().remove(0)
@@ -130,7 +130,7 @@ impl Mixed {
     }
 
     /// The same with nodes of the earlier release alone.
-    async fn of_old_nodes(plan: Plan, release: Release, program: &Path) -> Self {
+    pub(crate) async fn of_old_nodes(plan: Plan, release: Release, program: &Path) -> Self {
         Self::with(plan, release, |_| Some(program)).await
     }
 

@@ -159,7 +159,7 @@ fn bytes_in(directory: &Path) -> u64 {
     files(directory).iter().map(|path| fs::metadata(path).map_or(0, |it| it.len())).sum()
 }
 
-async fn all_entries(world: &World, size: u64) -> Vec<v1::EntryCore> {
+pub(crate) async fn all_entries(world: &World, size: u64) -> Vec<v1::EntryCore> {
     world.published(0, size).await;
     let mut stream = world.audit(0, "auditor").read_entries(v1::ReadEntriesRequest::default()).await.unwrap().into_inner();
     let mut entries = Vec::new();
@@ -331,8 +331,8 @@ async fn every_reading_stands_in_the_log_and_every_refusal_says_why() {
 }
 
 #[tokio::test]
-async fn payloads_are_kept_for_half_a_year_at_least() {
-    let world = World::found(1, Tls::Mutual).await;
+async fn payloads_are_kept_for_half_a_year_at_least_before_apply_version_3() {
+    let world = World::of_version_one(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let given = commit(&world, &mut gateway, b"a prompt", &[0]).await;
     put(&world, 0, &given).await.unwrap();
@@ -421,9 +421,9 @@ async fn from_a_commitment_to_the_proof_that_it_was_erased_with_the_programs_alo
         assert!(code == 0 && said.contains(&says), "{file}: {said}");
     }
 
-    let set = ["retention", "set", "30", "--tenant", TENANT, "--reason", "a law", "--signer", &keys[0], "--signer", &keys[1]];
+    let set = ["retention", "set", "0", "--tenant", TENANT, "--reason", "a law", "--signer", &keys[0], "--signer", &keys[1]];
     let (code, said) = proofline(&world, "admin", &set);
     assert!(code != 0 && said.contains("BELOW_RETENTION_FLOOR"), "{said}");
     let (code, said) = proofline(&world, "auditor", &["retention", "show", "--tenant", TENANT]);
-    assert!(code == 0 && said.contains("183 days") && said.contains("nothing is deleted by age"), "{said}");
+    assert!(code == 0 && said.contains(" 1 day\n") && said.contains("nothing is deleted by age"), "{said}");
 }

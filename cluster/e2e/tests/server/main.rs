@@ -28,6 +28,7 @@ mod lineage;
 mod membership;
 mod operating;
 mod outlets;
+mod payload_batches;
 mod payload_repair;
 mod privacy;
 mod program;

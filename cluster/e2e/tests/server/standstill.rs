@@ -26,11 +26,11 @@ use crate::{
 const IN_TIME: Duration = Duration::from_secs(20);
 
 /// Processes that stand still until this is dropped.
-struct Standstill(Vec<u32>);
+pub(crate) struct Standstill(Vec<u32>);
 
 impl Standstill {
     /// Returns when no thread of these nodes runs any more.
-    async fn of(world: &World, places: impl Iterator<Item = usize>) -> Self {
+    pub(crate) async fn of(world: &World, places: impl Iterator<Item = usize>) -> Self {
         let processes: Vec<u32> = places.map(|place| world.cluster.process_id(place).unwrap()).collect();
         signal("-STOP", &processes);
         let stopped = Self(processes);

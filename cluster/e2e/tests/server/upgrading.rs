@@ -40,8 +40,8 @@ async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version()
     expect(&run(&world, &["status"]), 0, "apply version   1; every answering node supports 2");
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
-    let unknown = world.command(&["alice", "bob"], raise(3)).await.unwrap_err();
-    assert!(unknown.message().contains("which knows apply version 2"), "{unknown:?}");
+    let unknown = world.command(&["alice", "bob"], raise(4)).await.unwrap_err();
+    assert!(unknown.message().contains("which knows apply version 3"), "{unknown:?}");
 
     // An unreachable node may run an older release.
     let down = (leader(&world, 0).await + 1) % 3;

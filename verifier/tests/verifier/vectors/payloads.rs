@@ -94,7 +94,7 @@ pub(super) fn vectors() -> Vec<Vector> {
     let wrong = |name: &str, bytes, why| Vector::wrong(&format!("{name}.evidence.zip"), bytes, "payloads", why);
     let prompt = (story.index, digest(PROMPT), State::Salt(SALT.to_vec()));
     let content = (story.index, digest(PROMPT), PROMPT);
-    vec![
+    let first_release = vec![
         Vector::valid("payloads.evidence.zip", story.erased_by(story.right), "one payload given, one erased, one left out")
             .and_is("complete"),
         wrong("payload-altered", story.prompt(&SALT, &PROMPT.to_ascii_uppercase()), "another content of the same length"),
@@ -119,6 +119,43 @@ pub(super) fn vectors() -> Vec<Vector> {
             "format",
             "a member whose name has no digest",
         ),
+    ];
+    first_release.into_iter().chain(third_version_vectors()).collect()
+}
+
+/// Erasures of an owner, a session and an entry, and a dropped payload that was uploaded after all.
+fn third_version_vectors() -> Vec<Vector> {
+    let mut world = World::new();
+    let erase_payloads = |world: &mut World, tenant: &str, session: &str, entry_index: u64, contents: &[&[u8]]| {
+        let (session_ids, digests) = (vec![session.to_owned()], contents.iter().map(|content| digest(content)).collect());
+        let erase = v1::ErasePayloads { tenant_id: tenant.to_owned(), session_ids, entry_index, digests, ground: "a secret".to_owned() };
+        world.command(v1::command::Action::ErasePayloads(erase), &[&alice(), &bob()]) as u64
+    };
+    let first = world.batch(&gateway(), &[v1::Event { payloads: vec![commitment("result", RESULT, "")], ..event("s-pay", 1) }])[0] as u64;
+    let same_content = erase_payloads(&mut world, TENANT, "s-pay", first, &[RESULT]);
+    let early_session = erase_payloads(&mut world, TENANT, "s-pay", 0, &[]);
+    let dropped =
+        v1::Commitment { size_bytes: 0, location: format!("dropped:queue_full:{}", PROMPT.len()), ..commitment("prompt", PROMPT, "") };
+    let payloads = vec![dropped, commitment("result", RESULT, "owners:c-1 Dana%20Smith")];
+    let index = world.batch(&gateway(), &[v1::Event { payloads, ..event("s-pay", 2) }])[0] as u64;
+    let owner = erase(&mut world, TENANT, "Dana Smith");
+    let stranger = erase(&mut world, TENANT, "Dana");
+    let session = erase_payloads(&mut world, TENANT, "s-pay", 0, &[]);
+    let other_session = erase_payloads(&mut world, TENANT, "s-other", 0, &[]);
+    let other_tenant = erase_payloads(&mut world, "elsewhere", "s-pay", 0, &[]);
+    let other_entry = erase_payloads(&mut world, TENANT, "s-pay", first, &[b"another content"]);
+    let story = Story { lineage: Lineage::commit(world), index, early: early_session, right: owner, other_subject: stranger, other_tenant };
+    let valid = |name: &str, by, why| Vector::valid(&format!("{name}.evidence.zip"), story.erased_by(by), why).and_is("complete");
+    let wrong = |name: &str, by, why| Vector::wrong(&format!("{name}.evidence.zip"), story.erased_by(by), "payloads", why);
+    vec![
+        valid("erasure-owner", owner, "an owner of a payload was erased, and a dropped payload is given"),
+        valid("erasure-session", session, "the session was erased"),
+        valid("erasure-same-content", same_content, "an earlier entry of the session with the same digest was erased"),
+        wrong("erasure-other-owner", stranger, "the erasure is of nobody who owns the payload"),
+        wrong("erasure-session-early", early_session, "the session was erased before the event"),
+        wrong("erasure-other-session", other_session, "the erasure is of another session"),
+        wrong("erasure-session-tenant", other_tenant, "the erasure is of another tenant's session"),
+        wrong("erasure-other-entry", other_entry, "the erasure is of another entry with other digests"),
     ]
 }
 

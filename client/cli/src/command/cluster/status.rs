@@ -30,6 +30,13 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
         text.push('\n');
         text.extend(report.ending.iter().map(|expiry| format!("{}\n", escape(&expiry.in_words()))));
     }
+    for tenant in &status.tenants_without_retention {
+        let (tenant, argument) = (escape(tenant), escape(&proofline_proto::shell::quote(tenant)));
+        text.push_str(&format!(
+            "\nwarning: tenant {tenant} stores content without a retention, so it is never deleted. Set one with \
+             `proofline payload retention set DAYS --tenant {argument}`\n"
+        ));
+    }
     if report.unconfirmed {
         text.push_str(UNCONFIRMED);
     }

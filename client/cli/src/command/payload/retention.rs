@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Set how many days payloads of a tenant are kept, at least 183; takes two registrars
+    /// Set how many days payloads of a tenant are kept: at least 1, or 183 before apply version 3; takes two registrars
     #[command(
         after_help = "Example:\n  proofline payload retention set 400 --tenant acme --reason 'AI Act 19(1)' --signer alice=alice.key.pem --signer bob=bob.key.pem"
     )]
@@ -49,16 +49,17 @@ pub(super) async fn run(command: RetentionCommand, connection: &Connection) -> R
 
 async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = views::retention::retention(tenant, connection).await?.value;
+    let in_days = |days: u32| if days == 1 { "1 day".to_owned() } else { format!("{days} days") };
     let setting = match report.days {
         0 => "none: nothing is deleted by age".to_owned(),
-        days => format!("{days} days, set by entry {}", report.set_by_index),
+        days => format!("{}, set by entry {}", in_days(days), report.set_by_index),
     };
     let oldest = match report.oldest_unix_ns {
         0 => String::new(),
         at => format!("entry {} at {}", report.oldest_index, describe::time(at)),
     };
     let mut text = facts([
-        ("floor", format!("{} days", report.floor_days)),
+        ("floor", in_days(report.floor_days)),
         ("setting", setting),
         ("payloads", format!("{} ({} bytes) on the node that answers", report.payloads, report.bytes)),
         ("oldest", oldest),

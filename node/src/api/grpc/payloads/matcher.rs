@@ -43,7 +43,11 @@ impl Matcher {
 }
 
 fn fold(text: &str, case: Case) -> Cow<'_, str> {
-    let lower = |letter: char| if letter == 'ς' { 'σ' } else { letter.to_lowercase().next().unwrap_or(letter) };
+    let lower = |letter: char| match letter {
+        '\0'..='\x7f' | char::REPLACEMENT_CHARACTER => letter.to_ascii_lowercase(),
+        'ς' => 'σ',
+        _ => letter.to_lowercase().next().unwrap_or(letter),
+    };
     match case {
         Case::Sensitive => text.into(),
         Case::Insensitive if text.is_ascii() => text.to_ascii_lowercase().into(),

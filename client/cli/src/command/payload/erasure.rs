@@ -1,0 +1,126 @@
+//! `proofline payload erase` and `proofline payload status`
+
+use anyhow::Result;
+use clap::Args;
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::escape;
+use proofline_views::{self as views, Connection, describe, retention::RelayDeadline};
+
+use crate::{
+    arguments::SigningArguments,
+    command::signing::{sign_and_submit, submit},
+    exit::Exit,
+    output::{CommandOutput, facts, table},
+};
+
+/// A principal, a session or an entry within a tenant.
+#[derive(Debug, Args)]
+pub(crate) struct TargetArguments {
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Identity provider that the subject belongs to
+    #[arg(long, default_value = "", conflicts_with_all = ["session", "entry"])]
+    issuer: String,
+    /// Subject of the person, as in events: the payloads that they initiated or own
+    #[arg(long, group = "target", required_unless_present_any = ["session", "entry"])]
+    subject: Option<String>,
+    /// A session
+    #[arg(long, value_name = "ID", group = "target")]
+    session: Option<String>,
+    /// An entry index
+    #[arg(long, value_name = "N", group = "target", value_parser = clap::value_parser!(u64).range(1..))]
+    entry: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  proofline payload erase --issuer https://idp.acme.example --subject 00u1 --tenant acme --ground 'request 7' --signer alice=alice.key.pem --signer bob=bob.key.pem
+  proofline payload erase --entry 41 --tenant acme --ground 'leaked token' --signer alice=alice.key.pem --signer bob=bob.key.pem
+
+--session includes the sessions of its sub-agents. --entry includes every entry of the same session that commits to the same
+digest, such as the retry after an approval, even if it comes later. Both need apply version 3.
+
+Entries and proofs stay valid. A hold on any of the payloads defers the erasure (`proofline payload hold list`).")]
+pub(crate) struct EraseArguments {
+    #[command(flatten)]
+    target: TargetArguments,
+    /// With --session: keep the payloads of its sub-agents' sessions
+    #[arg(long, conflicts_with_all = ["subject", "entry"])]
+    without_sub_agents: bool,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    ground: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+impl From<TargetArguments> for v1::GetErasureRequest {
+    fn from(TargetArguments { tenant, issuer, subject, session, entry }: TargetArguments) -> Self {
+        let (subject, session_id) = (subject.unwrap_or_default(), session.unwrap_or_default());
+        Self { tenant_id: tenant, issuer, subject, session_id, entry_index: entry.unwrap_or(0), with_command: false }
+    }
+}
+
+pub(super) async fn erase(arguments: EraseArguments, connection: &Connection) -> Result<CommandOutput> {
+    let EraseArguments { target, without_sub_agents, ground, signing } = arguments;
+    if let Some(subject) = target.subject {
+        let erase = v1::EraseSubject { tenant_id: target.tenant, issuer: target.issuer, subject, ground };
+        return submit(Action::EraseSubject(erase), &signing, connection).await;
+    }
+    let command = if without_sub_agents {
+        v1::ErasePayloads { tenant_id: target.tenant, session_ids: target.session.into_iter().collect(), ..Default::default() }
+    } else {
+        views::retention::erasure_command(target.into(), connection).await?.value
+    };
+    let action = Action::ErasePayloads(v1::ErasePayloads { ground, ..command });
+    let description = escape(&describe::action_detail(&action));
+    let mut submission = sign_and_submit(action, &signing, connection).await?;
+    if submission.committed().is_some() {
+        submission.text = format!("{description}\n{}", submission.text);
+    }
+    Ok(submission.into())
+}
+
+pub(super) async fn status(target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
+    let is_subject = target.subject.is_some();
+    let found = views::retention::erasure(target.into(), connection).await?.value;
+    if found.erased_by == 0 {
+        return Ok(CommandOutput::new("never erased\n".to_owned(), found));
+    }
+    let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
+    let rows = found.nodes.iter().map(|node| {
+        let state = match (node.error.as_str(), is_done(node)) {
+            ("", true) => format!("destroyed at {}", describe::time(node.destroyed_unix_ns)),
+            ("", false) => "not yet".to_owned(),
+            (error, _) => format!("no answer: {error}"),
+        };
+        let files = match (is_done(node), node.rewritten) {
+            (false, _) => "",
+            (true, true) => "written again",
+            (true, false) => "not written again yet",
+        };
+        [node.node_id.to_string(), node.name.clone(), state, files.to_owned(), node.keys.to_string()]
+    });
+    let nodes = if is_subject {
+        table(["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"], rows)
+    } else {
+        table(["NODE", "NAME", "PAYLOADS", "FILES"], rows.map(|[node, name, state, files, _]| [node, name, state, files]))
+    };
+    let deadline = |deadline: &Option<RelayDeadline>| match deadline {
+        Some(RelayDeadline { destroyed_by, passed: true }) => format!("destroyed by {destroyed_by}: that time has passed"),
+        Some(RelayDeadline { destroyed_by, passed: false }) => format!("may exist until {destroyed_by}"),
+        None => String::new(),
+    };
+    let relays =
+        facts([("copies on running relays", deadline(&found.relay_copies)), ("of telemetry", deadline(&found.relay_telemetry_copies))]);
+    let text = format!(
+        "erased at index {}, committed at {}\n{nodes}\n{relays}\
+         A stopped relay destroys its copies at its next start. Undelivered content is refused on arrival, and destroyed then.\n",
+        found.erased_by,
+        describe::time(found.erased_unix_ns),
+    );
+    let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
+    Ok(CommandOutput::new(text, found).with_exit(exit))
+}
