@@ -187,6 +187,7 @@ async fn committed_in(session: &str, tenant: &str, connection: &Connection) -> R
 async fn get(arguments: &GetArguments, connection: &Connection) -> Result<CommandOutput> {
     let index = EntryIndex(arguments.index);
     let entry = LogEntry::parse_at(&connection.client.entry(index).await?, index)?;
+    let purpose = proofline_views::names::free_text(entry.event.as_ref().map_or("", |it| &it.tenant_id), &arguments.purpose, connection)?;
     let commitments = entry.event.map(|event| event.payloads).unwrap_or_default();
     if commitments.is_empty() {
         bail!("entry {index} commits to no payload");
@@ -197,7 +198,7 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
         let names: Vec<_> = commitments.iter().map(|it| escape(&it.name)).collect();
         bail!("entry {index} commits to {} payloads: {}; choose one with --name", names.len(), names.join(", "));
     };
-    match connection.client.payload(index, commitment, &arguments.purpose).await? {
+    match connection.client.payload(index, commitment, &purpose).await? {
         PayloadRead::Given { content, .. } => {
             write_new(&arguments.out, &content)?;
             let text = format!("{}: {} bytes, as entry {index} commits to\n", arguments.out.display(), content.len());

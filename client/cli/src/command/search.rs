@@ -70,13 +70,15 @@ pub(super) async fn run(arguments: SearchArguments, connect: impl Fn() -> Result
         return Err(UsageError("--to must be after --from").into());
     }
     let kinds = [ContentKind::Prompt, ContentKind::Arguments].into_iter().chain(results.then_some(ContentKind::Result)).collect();
+    let connection = &connect()?;
+    let purpose = views::names::free_text(&tenant, &purpose, connection)?;
     let query = SearchQuery { text, case_sensitive, tenant, kinds, from_unix_ns, to_unix_ns: to, before_index: before, limit, purpose };
     let bar = progress::bar(0, "entries");
     let show = |done, total| {
         bar.set_length(total);
         bar.set_position(done);
     };
-    let found = views::search::search(query, &connect()?, show).await;
+    let found = views::search::search(query, connection, show).await;
     bar.finish_and_clear();
     let found = found?.value;
     Ok(CommandOutput::new(render(&found), found))

@@ -67,7 +67,10 @@ impl Ledger {
     /// Appends one event, and returns its receipt with its index.
     fn append(&self, event: &Value, options: &str) -> Value {
         self.write("event.json", event.to_string());
-        self.json(&format!("event append event.json $gateway {options}"))["receipts"][0].clone()
+        let appended = &self.json(&format!("event append event.json $gateway {options}"))["receipts"][0];
+        let mut receipt = appended["receipt"].clone();
+        receipt["index"] = appended["index"].clone();
+        receipt
     }
 
     /// Appends an event that commits to content, uploads the content, and returns the entry's index.

@@ -61,7 +61,7 @@ pub(super) async fn run(
 
 async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
     let backup = Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
-    let request = &v1::BeginBackupRequest { purpose: arguments.purpose.clone() };
+    let request = &v1::BeginBackupRequest { purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)? };
     let begun = connection.client.call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await }).await?;
     connection.client.all_published().await?;
     let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;

@@ -1,10 +1,11 @@
 //! `proofline payload erase` and `proofline payload status`
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
+use proofline_client::{CommandError, Reason};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use proofline_views::{self as views, Connection, describe, retention::RelayDeadline};
+use proofline_views::{self as views, Connection, describe, names, retention::RelayDeadline};
 
 use crate::{
     arguments::SigningArguments,
@@ -22,7 +23,7 @@ pub(crate) struct TargetArguments {
     /// Identity provider that the subject belongs to
     #[arg(long, default_value = "", conflicts_with_all = ["session", "entry"])]
     issuer: String,
-    /// Subject of the person, as in events: the payloads that they initiated or own
+    /// Subject of the person as in events, or their e-mail address: the payloads that they initiated or own
     #[arg(long, group = "target", required_unless_present_any = ["session", "entry"])]
     subject: Option<String>,
     /// A session
@@ -64,10 +65,13 @@ impl From<TargetArguments> for v1::GetErasureRequest {
 }
 
 pub(super) async fn erase(arguments: EraseArguments, connection: &Connection) -> Result<CommandOutput> {
-    let EraseArguments { target, without_sub_agents, ground, signing } = arguments;
+    let EraseArguments { mut target, without_sub_agents, ground, signing } = arguments;
     if let Some(subject) = target.subject {
-        let erase = v1::EraseSubject { tenant_id: target.tenant, issuer: target.issuer, subject, ground };
-        return submit(Action::EraseSubject(erase), &signing, connection).await;
+        return erase_subject(v1::EraseSubject { tenant_id: target.tenant, issuer: target.issuer, subject, ground }, &signing, connection)
+            .await;
+    }
+    if let Some(typed) = &mut target.session {
+        *typed = names::session(&target.tenant, typed, connection).await?.session_id;
     }
     let command = if without_sub_agents {
         v1::ErasePayloads { tenant_id: target.tenant, session_ids: target.session.into_iter().collect(), ..Default::default() }
@@ -83,7 +87,69 @@ pub(super) async fn erase(arguments: EraseArguments, connection: &Connection) ->
     Ok(submission.into())
 }
 
-pub(super) async fn status(target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
+/// Erases a person under every spelling that has payloads: an address may have pseudonyms of several keys, and older entries in clear.
+async fn erase_subject(typed: v1::EraseSubject, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+    let action = |subject: &str| Action::EraseSubject(v1::EraseSubject { subject: subject.to_owned(), ..typed.clone() });
+    let (all, recorded) = names::subjects(&typed.tenant_id, &typed.issuer, &typed.subject, connection).await?;
+    if signing.sign_to.is_some() || all.len() == 1 {
+        let first = recorded.first().or(all.first()).unwrap_or(&typed.subject);
+        for other in all.iter().filter(|it| *it != first) {
+            let why = if recorded.contains(other) { "entries also have them" } else { "they may also own payloads" };
+            anstream::eprintln!("note: {why} as {}, which needs a command file of its own", escape(other));
+        }
+        return submit(action(first), signing, connection).await;
+    }
+    let (mut erased, mut unknown, mut failure) = (Vec::new(), None, None);
+    for subject in &all {
+        match sign_and_submit(action(subject), signing, connection).await {
+            Ok(submission) => erased.push((subject, submission)),
+            Err(error) if is_unknown_subject(&error) => unknown = unknown.or(Some(error)),
+            Err(error) => failure = failure.or(Some(error.context(format!("{subject} was not erased")))),
+        }
+    }
+    let text: String = erased.iter().map(|(subject, it)| format!("as {}: {}", escape(subject), it.text)).collect();
+    // The document is that of one command, so prefer one that needs attention.
+    erased.sort_by_key(|(_, it)| it.exit != Exit::Done);
+    let Some((_, mut submission)) = erased.pop() else { return Err(failure.or(unknown).context("the person has no name in the log")?) };
+    submission.text = text;
+    Ok(failure.into_iter().fold(submission.into(), CommandOutput::with_error))
+}
+
+fn is_unknown_subject(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.refusal().is_some_and(|it| it.reason == Reason::UnknownSubject))
+}
+
+/// Returns the spelling of a person whose erasure is furthest behind, among those that entries have or that were erased.
+async fn least_erased(target: &TargetArguments, typed: &str, connection: &Connection) -> Result<String> {
+    let (all, recorded) = names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
+    let mut states = Vec::new();
+    for subject in all.iter().filter(|_| all.len() > 1) {
+        let (tenant_id, issuer) = (target.tenant.clone(), target.issuer.clone());
+        let request = v1::GetErasureRequest { tenant_id, issuer, subject: subject.clone(), ..Default::default() };
+        let found = views::retention::erasure(request, connection).await?.value;
+        let has_keys = found.nodes.iter().any(|node| node.keys > 0);
+        if found.erased_by != 0 || has_keys || recorded.contains(subject) {
+            let is_done = found.nodes.iter().all(|node| found.is_done_on(node));
+            states.push(((found.erased_by != 0, is_done, std::cmp::Reverse(found.erased_by)), subject));
+        }
+    }
+    if states.len() > 1 {
+        let listed: Vec<_> = states
+            .iter()
+            .map(|((is_erased, ..), it)| format!("{} ({})", escape(it), if *is_erased { "erased" } else { "never erased" }))
+            .collect();
+        anstream::eprintln!("the log has this person as {}; the one that is furthest behind follows", listed.join(" and "));
+    }
+    Ok(states.into_iter().min().map(|(_, subject)| subject).or(all.first()).map_or(typed, String::as_str).to_owned())
+}
+
+pub(super) async fn status(mut target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
+    if let Some(typed) = &target.subject {
+        target.subject = Some(least_erased(&target, typed, connection).await?);
+    }
+    if let Some(typed) = &mut target.session {
+        *typed = names::session(&target.tenant, typed, connection).await?.session_id;
+    }
     let is_subject = target.subject.is_some();
     let found = views::retention::erasure(target.into(), connection).await?.value;
     if found.erased_by == 0 {

@@ -40,7 +40,8 @@ pub(super) async fn admit(files: &mut [RequestFile], arguments: &AdmitArguments,
             if let (Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }), RequestedIdentity::Person { tenant, .. }) =
                 (action, &it.request.wants)
             {
-                operator.subject = proofline_views::names::operator_subject(Some(tenant), &operator.subject, connection)?;
+                operator.subject = proofline_views::names::operator_subject(Some(tenant), &operator.subject, connection)
+                    .with_context(|| format!("the subject that {} gave to `access join`", operator.operator_id))?;
             }
         }
         let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;

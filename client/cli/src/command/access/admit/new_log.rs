@@ -24,6 +24,11 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<Admission
         grants: files.iter().flat_map(grants).collect(),
         predecessor: None,
     };
+    genesis
+        .operators
+        .iter()
+        .filter_map(crate::command::access::operator::clear_subject_warning)
+        .for_each(|line| anstream::eprintln!("{line}"));
     let registrars = genesis.operators.iter().filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).count();
     ensure!(
         registrars >= 2,

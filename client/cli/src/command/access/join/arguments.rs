@@ -27,7 +27,7 @@ pub(crate) enum JoinCommand {
         /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
         signs: Vec<SigningRoleName>,
-        /// Your subject at the identity provider, as in events: without it you cannot approve actions of agents
+        /// Your subject at the identity provider, as in events, or with --tenant your e-mail address: without it you cannot approve actions of agents
         #[arg(long, default_value = "", hide_default_value = true)]
         subject: String,
         #[command(flatten)]
