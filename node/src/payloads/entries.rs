@@ -12,7 +12,7 @@ use rocksdb::WriteBatch;
 
 use super::{
     Vault, VaultError,
-    rows::{COPY_PREFIX, LocationRow, PLACES, STORE, link_key, link_prefix, location_key},
+    rows::{ARRIVALS, ArrivalRow, COPY_PREFIX, LocationRow, PLACES, STORE, link_key, link_prefix, location_key},
 };
 use crate::storage::state::StateStore;
 
@@ -81,6 +81,8 @@ impl Vault {
             {
                 self.index(&mut batch, &payload, row)?;
             }
+            let arrival = ArrivalRow { index: index.0, digest: digest.clone(), is_indexed: true };
+            batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
             progress.backfilled = *number;
             batch.put_cf(self.family(PLACES)?, STORE, progress.encode_to_vec());
         }

@@ -127,7 +127,7 @@ impl Vault {
         let row =
             LocationRow { subject: id.subject.to_vec(), since: id.since, number, bytes, key_mark: key.mark().to_vec(), links: Vec::new() };
         self.index(batch, payload, row)?;
-        let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone() };
+        let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone(), is_indexed: true };
         batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
         let added = write.added.entry(payload.tenant.clone()).or_default();
         *added = TotalsRow { payloads: added.payloads + 1, bytes: added.bytes + bytes };

@@ -91,6 +91,9 @@ pub(super) struct ArrivalRow {
     pub(super) index: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) digest: Vec<u8>,
+    /// It has its entry copy and links. Releases 0.1.0 and 0.2.0 do not set it.
+    #[prost(bool, tag = "3")]
+    pub(super) is_indexed: bool,
 }
 
 /// A row of [`ERASED`].

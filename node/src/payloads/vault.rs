@@ -90,12 +90,12 @@ impl Vault {
         let (keys, root) = (SubjectKeyFiles::open(root.join("keys"))?, root.to_owned());
         let (last_number, is_backfilled) = (AtomicU64::new(0), AtomicBool::new(false));
         let mut vault = Self { db, keys, last_number, is_backfilled, incarnation: Vec::new(), synced, root, reserve };
-        let last = vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().transpose();
-        let last = last.map_err(|error| VaultError::database("reading", error))?;
-        let last = last.map(|(key, _)| key.first_chunk::<8>().copied().ok_or(VaultError::Damaged { what: "the order of payloads" }));
-        let last = last.transpose()?.map(u64::from_be_bytes);
+        let last =
+            vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().map(arrival).transpose()?.map(|(number, _)| number);
         let mut store = vault.store_row()?;
-        if store.incarnation.is_empty() {
+        let reused = vault.first_reused(store.backfilled)?;
+        if store.incarnation.is_empty() || reused.is_some() {
+            store.backfilled = reused.map_or(store.backfilled, |first| first.saturating_sub(1));
             store.incarnation = vec![0; 16];
             SystemRandom::new().fill(&mut store.incarnation).map_err(|_| VaultError::Randomness)?;
             let mut batch = WriteBatch::default();
@@ -106,6 +106,19 @@ impl Vault {
         vault.is_backfilled.store(store.backfilled >= last.unwrap_or(0), Ordering::Release);
         vault.incarnation = store.incarnation;
         Ok(vault)
+    }
+
+    /// Returns the first number up to `backfilled` that an earlier release has used again: it continues after the newest row that is left.
+    fn first_reused(&self, backfilled: u64) -> Result<Option<u64>, VaultError> {
+        let mut first = None;
+        for row in self.db.iterator_cf(self.family(ARRIVALS)?, IteratorMode::From(&backfilled.to_be_bytes(), Direction::Reverse)) {
+            let (number, row) = arrival(row)?;
+            if row.is_indexed {
+                break;
+            }
+            first = Some(number);
+        }
+        Ok(first)
     }
 
     /// Returns the id that distinguishes this store's sequence numbers from those of any other.
@@ -181,13 +194,7 @@ impl Vault {
     pub fn list_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, EntryIndex, Vec<u8>)>, VaultError> {
         let from = after.saturating_add(1).to_be_bytes();
         let rows = self.db.iterator_cf(self.family(ARRIVALS)?, IteratorMode::From(&from, Direction::Forward)).take(limit);
-        rows.map(|row| {
-            let (key, value) = row.map_err(|error| VaultError::database("reading", error))?;
-            let damaged = VaultError::Damaged { what: "the order of payloads" };
-            let (Some(number), Ok(row)) = (key.first_chunk(), ArrivalRow::decode(&value[..])) else { return Err(damaged) };
-            Ok((u64::from_be_bytes(*number), EntryIndex(row.index), row.digest))
-        })
-        .collect()
+        rows.map(|row| arrival(row).map(|(number, row)| (number, EntryIndex(row.index), row.digest))).collect()
     }
 
     /// Returns statistics of a tenant's stored payloads.
@@ -263,6 +270,16 @@ impl Vault {
     }
 }
 
+/// A key and its value, as an iterator yields them.
+type RawRow = (Box<[u8]>, Box<[u8]>);
+
+/// Decodes a row of [`ARRIVALS`], with its number.
+fn arrival(row: Result<RawRow, rocksdb::Error>) -> Result<(u64, ArrivalRow), VaultError> {
+    let (key, value) = row.map_err(|error| VaultError::database("reading", error))?;
+    let decoded = key.first_chunk().copied().map(u64::from_be_bytes).zip(ArrivalRow::decode(&value[..]).ok());
+    decoded.ok_or(VaultError::Damaged { what: "the order of payloads" })
+}
+
 fn family_options(cache: &Cache, name: &str) -> Options {
     let mut options = Options::default();
     // Each new payload is looked up in these two first, and is usually in neither.
@@ -281,5 +298,32 @@ fn family_options(cache: &Cache, name: &str) -> Options {
 impl std::fmt::Debug for Vault {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("Vault").field("keys", &self.keys).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_that_an_earlier_release_used_again_are_backfilled_under_a_new_incarnation() {
+        let root = tempfile::tempdir().unwrap();
+        let open = || Vault::open(root.path(), DiskReserve::Bytes(0)).unwrap();
+        let arrive = |vault: &Vault, number: u64, is_indexed| {
+            let row = ArrivalRow { is_indexed, ..ArrivalRow::default() };
+            vault.db.put_cf(vault.family(ARRIVALS).unwrap(), number.to_be_bytes(), row.encode_to_vec()).unwrap();
+        };
+        let vault = open();
+        let store = StoreRow { last_number: 9, backfilled: 9, ..vault.store_row().unwrap() };
+        vault.db.put_cf(vault.family(PLACES).unwrap(), STORE, store.encode_to_vec()).unwrap();
+        arrive(&vault, 1, true);
+        drop(vault);
+        let vault = open();
+        assert!(vault.is_backfilled() && vault.incarnation() == store.incarnation);
+        [2, 3].into_iter().for_each(|number| arrive(&vault, number, false));
+        drop(vault);
+        let vault = open();
+        assert!(!vault.is_backfilled() && vault.incarnation() != store.incarnation);
+        assert_eq!((vault.store_row().unwrap().backfilled, vault.last_number()), (1, 9));
     }
 }
