@@ -16,6 +16,7 @@ const LEDGER_LAYERS: [&[&str]; 7] = [
         "endpoint",
         "entry",
         "entry_keys",
+        "erasure_scope",
         "event",
         "frontier",
         "apply_error",

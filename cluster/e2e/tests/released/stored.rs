@@ -12,14 +12,11 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::{Release, Said, Version, lacks, say, succeed, today};
 
-/// Questions that write nothing, so that each program is asked about the same log.
+/// Each program is asked about the same log: only `session show` writes, when it reads content, so it comes last.
 const QUESTIONS_V0_1: [&str; 27] = [
     "status",
     "checkpoint",
     "session list",
-    "session show run-42",
-    "session show run-43",
-    "session show airline-000-0",
     "entry 0",
     "entry 12",
     "entry 2587",
@@ -41,6 +38,9 @@ const QUESTIONS_V0_1: [&str; 27] = [
     "payload erasure --subject 00u9 --issuer https://idp.acme.example",
     "tail --from 0 --once",
     "replay",
+    "session show run-42",
+    "session show run-43",
+    "session show airline-000-0",
 ];
 /// Under apply version 2 a read is recorded in the log, so none of these is about the whole log.
 const QUESTIONS_V0_2: [&str; 18] = [
