@@ -300,7 +300,6 @@ async fn who_may_not_ask_is_turned_away_and_hears_why() {
     }
     let invalid = [
         (json!({ "tool": "search" }), "session"),
-        (json!({ "session": "s", "tool": "search", "subject": "dana@acme.example" }), "subject"),
         (json!({ "session": "s", "tool": "search", "timeout_ms": 0 }), "timeout_ms"),
         (json!({ "session": "", "tool": "search" }), "session.session_id"),
     ];

@@ -27,7 +27,9 @@ async fn erasing_the_initiator_leaves_no_copy() {
     relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": [WORDS[3]], "timeout_ms": 30_000 })).await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.tool.call.arguments", WORDS[4])];
     telemetry::export(&relayed, &[telemetry::span(1, 0, &call)]).await;
-    relayed.until("the span is in the log", |it| it.session(telemetry::TRACE).to_string().contains("action_outcome")).await;
+    relayed
+        .until("the span is in the log", |it| it.governed.done(&["log", "query", "--tenant", TENANT]).to_string().contains("otlp"))
+        .await;
     let readable = relayed.readable().await.concat();
     assert!(WORDS.iter().all(|word| readable.contains(word)), "{readable}");
 
