@@ -6,11 +6,10 @@ use proofline_verifier::{LogEntry, describe::ContentText, escape_json};
 use proofline_views::content::{self, Content, ContentList, Prompts, has_content};
 
 use crate::{
-    context::RequestContext,
+    context::{PURPOSE, RequestContext},
     html::{self, Tone, badge, text},
     loadable::PageError,
     params::QueryParams,
-    trace::PURPOSE,
 };
 
 /// A row of a timeline shows this much. The entry's own page shows all.

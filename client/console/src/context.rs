@@ -15,6 +15,8 @@ use proofline_views::{self as views, Connection, registry::ProfileRoles};
 
 use crate::{options::ConsoleOptions, params::QueryParams, shell::CommandLine};
 
+/// What the log records as the purpose of a read, unless the user gives one.
+pub(crate) const PURPOSE: &str = "console";
 const ROLES_CACHE_TTL: Duration = Duration::from_mins(1);
 const FLASHES_MAX: usize = 32;
 

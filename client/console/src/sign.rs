@@ -106,7 +106,7 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
         && it.verdict() == v1::Verdict::Allow
         && let Some(request) = approval::find(it.intent_index, &it.tenant_id, Listing::All, at.connection()).await?.value
     {
-        names::check_approvers(&request, std::slice::from_ref(&by.operator_id), at.connection()).await?;
+        approval::check_approvers(&request, std::slice::from_ref(&by.operator_id), at.connection()).await?;
     }
     let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
     let logs = at.connection().client.learn_logs().await?;

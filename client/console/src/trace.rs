@@ -13,7 +13,7 @@ use proofline_views::{
 };
 
 use crate::{
-    context::RequestContext,
+    context::{PURPOSE, RequestContext},
     html::{self, Tone, badge, text, words},
     loadable::PageError,
     params::QueryParams,
@@ -42,7 +42,6 @@ const DIRECTIONS: [(&str, LineageDirection); 4] = [
     ("both", LineageDirection::Both),
     ("none", LineageDirection::Unspecified),
 ];
-pub(crate) const PURPOSE: &str = "console";
 
 /// Parses a lineage query and its purpose, with the defaults of the command line.
 pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::LineageQuestion, String)> {

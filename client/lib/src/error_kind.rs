@@ -17,6 +17,7 @@ use crate::{
     },
     connection::{fault::Fault, retry::CallError},
     ingest::{append_error::AppendError, lane::LaneError, payload::PayloadError, proposal::ProposeError},
+    privacy::PrivacyError,
 };
 
 /// The category of an error.
@@ -208,6 +209,16 @@ impl OperationError for MembershipError {
             Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.code == Code::Unavailable => ErrorKind::Unreachable,
             Self::Refused { .. } | Self::LeaderNotInProfile { .. } => ErrorKind::Failed,
         }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for PrivacyError {
+    fn kind(&self) -> ErrorKind {
+        self.call().map_or(ErrorKind::Failed, CallError::kind)
     }
 
     fn call(&self) -> Option<&CallError> {

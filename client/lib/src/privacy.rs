@@ -20,10 +20,7 @@ pub use self::{
     keys::{KeyFile, KeyReport, TenantKeys},
     spellings::Spellings,
 };
-use crate::{
-    connection::{client::Client, profile::ProfileError, retry::CallError},
-    error_kind::{ErrorKind, OperationError},
-};
+use crate::connection::{client::Client, profile::ProfileError, retry::CallError};
 
 /// An error of the privacy filter. The event must not be sent.
 #[derive(Debug, Error)]
@@ -66,17 +63,7 @@ impl PrivacyError {
     /// Returns whether a retry may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        self.call().is_some_and(CallError::is_retryable)
-    }
-}
-
-impl OperationError for PrivacyError {
-    fn kind(&self) -> ErrorKind {
-        self.call().map_or(ErrorKind::Failed, CallError::kind)
-    }
-
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        matches!(self, Self::Call(call) if call.is_retryable())
     }
 }
 

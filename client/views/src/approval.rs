@@ -1,5 +1,6 @@
 //! Approval requests: the exact call that each would allow, and its state.
 
+mod approvers;
 mod call;
 
 use std::{
@@ -15,7 +16,10 @@ use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::call::{CallArguments, PendingCall};
+pub use self::{
+    approvers::check_approvers,
+    call::{CallArguments, PendingCall},
+};
 use crate::{
     basis::WithBasis,
     clock::now_ns,

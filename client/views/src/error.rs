@@ -2,8 +2,8 @@
 
 use proofline_client::{
     AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, HeldError,
-    LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError, ProfileError, ProofError, ProposeError,
-    TileArchiveError,
+    LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError, PrivacyError, ProfileError, ProofError,
+    ProposeError, TileArchiveError,
 };
 use proofline_ledger::Divergence;
 use proofline_proto::Reason;
@@ -60,7 +60,8 @@ fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
 type ErrorDowncast = fn(&anyhow::Error) -> Option<&dyn OperationError>;
 
 /// The errors of the client library that a command may end with.
-const OPERATION_ERRORS: [ErrorDowncast; 15] = [
+const OPERATION_ERRORS: [ErrorDowncast; 16] = [
+    find::<PrivacyError>,
     find::<AppendError>,
     find::<CallError>,
     find::<CommandError>,

@@ -11,7 +11,7 @@ use anyhow::Result;
 use proofline_client::{EventFilter, PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, addresses};
 use proofline_proto::v1::{self, Dimension};
 
-pub use self::command::{check_approvers, operator_subject, private_action, targets};
+pub use self::command::{operator_subject, private_action, targets};
 use crate::connection::Connection;
 
 /// Returns the ways in which the log may have a name: the current one first, and the clear one only if an entry has it.
@@ -39,11 +39,14 @@ pub async fn recorded(tenant: &str, dimension: Dimension, typed: &str, connectio
     Ok(if found.is_empty() { all } else { found })
 }
 
-/// Returns the subjects under which the log has a person of an issuer, or else the current one.
-pub async fn subjects(tenant: &str, issuer: &str, typed: &str, connection: &Connection) -> Result<Vec<String>> {
+/// Returns the [`spellings`] of a person of an issuer, and those among them that entries have as a principal. An owner of payloads need not
+/// be one.
+pub async fn subjects(tenant: &str, issuer: &str, typed: &str, connection: &Connection) -> Result<(Vec<String>, Vec<String>)> {
     let prefix = if issuer.is_empty() { String::new() } else { format!("{issuer} ") };
-    let found = recorded(tenant, Dimension::Principal, &format!("{prefix}{typed}"), connection).await?;
-    Ok(found.iter().map(|principal| principal.strip_prefix(&prefix).unwrap_or(principal).to_owned()).collect())
+    let all = spellings(tenant, Dimension::Principal, &format!("{prefix}{typed}"), connection).await?;
+    let found = if all.len() > 1 { in_log(tenant, Dimension::Principal, all.clone(), connection).await } else { Vec::new() };
+    let subjects = |principals: Vec<String>| principals.iter().map(|it| it.strip_prefix(&prefix).unwrap_or(it).to_owned()).collect();
+    Ok((subjects(all), subjects(found)))
 }
 
 /// For a search without a key: fails with [`PrivacyError::NoKey`] unless the log has a person of one of the issuers in clear.
@@ -177,6 +180,6 @@ async fn in_log(tenant: &str, dimension: Dimension, names: Vec<String>, connecti
     }
 }
 
-fn no_key(tenant: &str, connection: &Connection) -> Result<PrivacyError> {
+pub(crate) fn no_key(tenant: &str, connection: &Connection) -> Result<PrivacyError> {
     Ok(PrivacyError::NoKey { path: connection.tenant_keys.report(tenant)?.pseudonym.path })
 }

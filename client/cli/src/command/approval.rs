@@ -192,7 +192,7 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
     let effect = if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" };
     anstream::eprint!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
     if verdict == v1::Verdict::Allow {
-        views::names::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
+        views::approval::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
     }
     let expires = clock::unix_ns_after(Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use proofline_verifier::{EntryKey, LogEntry, dimension_name};
 
 use crate::{
-    context::RequestContext,
+    context::{PURPOSE, RequestContext},
     export,
     html::{self, panel, table},
     layout::PageContent,
@@ -55,7 +55,7 @@ impl Screen for LineageScreen {
                 @if params.is_none() { (at.select("Start from", "of", &KEYS.map(|name| (name, name)))) label.long { "Id" input name="id" required; } }
                 (at.select("Direction", "direction", &DIRECTIONS)) (at.field("Depth", "depth", "number", "8"))
                 (at.field("Recorded from (UTC)", "from", "datetime-local", "")) (at.field("As of (UTC)", "to", "datetime-local", ""))
-                (at.field("Purpose (recorded)", "purpose", "text", trace::PURPOSE))
+                (at.field("Purpose (recorded)", "purpose", "text", PURPOSE))
                 button.primary { "Trace" }
             }
             @if let Some(params) = &params {

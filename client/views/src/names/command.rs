@@ -1,12 +1,12 @@
 //! Keeps typed addresses out of signed commands.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use proofline_client::has_address;
 use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
 use serde_json::Value;
 
 use super::{candidates, free_text, in_log, is_private, no_key, recorded, spellings};
-use crate::{connection::Connection, registry};
+use crate::connection::Connection;
 
 /// The fields of commands that hold an operator's own words.
 const FREE_TEXT: [&str; 7] = ["reason", "ground", "title", "note", "description", "matter", "authority"];
@@ -76,41 +76,6 @@ pub fn operator_subject(tenant: Option<&str>, typed: &str, connection: &Connecti
              `proofline access keys tenant --pseudonym-of ADDRESS` prints"
         ),
     }
-}
-
-/// Refuses to approve a call for one of the signers. The ledger checks this too, but cannot tell that an address and a pseudonym are one
-/// person, as when an operator or a session is older than the privacy filter.
-pub async fn check_approvers(request: &v1::Approval, signers: &[String], connection: &Connection) -> Result<()> {
-    let Some(requester) = request.requester.as_ref().filter(|it| it.subject.starts_with("p-") || has_address(&it.subject)) else {
-        return Ok(());
-    };
-    let registered = match registry::operators(&connection.with_short_timeout()).await {
-        Ok(list) => list.value.operators,
-        Err(error) => {
-            connection.warn(&format!("note: only the ledger checks that this is not your own call; the operators are unreadable: {error}"));
-            return Ok(());
-        }
-    };
-    let tenant = &request.tenant_id;
-    let hides = |address: &str, subject: &str| -> Result<bool> {
-        if !subject.starts_with("p-") {
-            return Ok(has_address(address) && address.to_lowercase() == subject.to_lowercase());
-        }
-        let principal = |subject: &str| format!("{} {subject}", requester.issuer).trim_start().to_owned();
-        match candidates(tenant, Dimension::Principal, &principal(address), connection)? {
-            Some(all) if all.is_empty() => Err(anyhow::Error::from(no_key(tenant, connection)?).context("cannot tell whose call this is")),
-            all => Ok(all.is_some_and(|all| all.contains(&principal(subject)))),
-        }
-    };
-    for operator in registered.iter().filter_map(|it| it.operator.as_ref()).filter(|it| signers.contains(&it.operator_id)) {
-        // With a pseudonym as the subject, an id that is an address says nothing more.
-        let id = Some(&operator.operator_id).filter(|_| !operator.subject.starts_with("p-"));
-        for name in id.into_iter().chain([&operator.subject]).filter(|name| **name != requester.subject) {
-            let is_own = hides(name, &requester.subject)? || hides(&requester.subject, name)?;
-            ensure!(!is_own, "operator {} is the person that this call is made for: someone else must approve it", operator.operator_id);
-        }
-    }
-    Ok(())
 }
 
 fn current(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<String> {

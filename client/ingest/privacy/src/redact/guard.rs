@@ -8,7 +8,7 @@ use std::{cell::OnceCell, collections::HashSet, ops::Range, sync::LazyLock};
 use regex::bytes::Regex;
 
 use super::{
-    rules::{self, Evidence, Secret},
+    rules::{Evidence, Secret},
     value, words,
 };
 use crate::text::{after, before, is_listed, leading, trailing, window};
@@ -27,12 +27,12 @@ static RUNS_DATA: LazyLock<Option<Regex>> = LazyLock::new(|| {
             | (?: ^ | [;&|] ) [\ \t]* "? \$\(
             | \b (?:base64|base32|basenc|openssl) \b [^\n;|&]* \s -(?:d|di|-decode) \b | \b xxd \s+ (?:-\w+\s+)* -r | \s -enc(?:odedcommand)? \s"#
     );
-    rules::compile(&pattern).ok()
+    words::compile(&pattern).ok()
 });
 /// The same in other languages, and ways to read a variable without naming it.
 static RUNS_ANYTHING: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let pattern = r#"(?x) (?:^|[^.\w]) (?:eval|exec) \( | \b (?:os\.system|popen|execSync) \( \s* [^"'\s] | \$\{! | \b (?:env|printenv|set) \b [\ \w]* \|[^|]"#;
-    rules::compile(pattern).ok()
+    words::compile(pattern).ok()
 });
 
 /// The texts of one call, which may refer to each other.

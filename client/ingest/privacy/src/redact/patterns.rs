@@ -6,7 +6,7 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use super::{
-    rules::{self, Extraction, Rule, RuleSet},
+    rules::{Extraction, Rule, RuleSet},
     words,
 };
 
@@ -62,7 +62,7 @@ fn rule(table: RuleTable) -> Result<Rule, PatternError> {
         return Err(invalid("the id appears in the mark, so use 1 to 64 letters, digits, `-`, `_` and `.`".to_owned()));
     }
     let pattern = table.regex.ok_or_else(|| invalid("`regex` is missing".to_owned()))?;
-    let regex = rules::compile(&pattern).or_else(|error| regex::bytes::Regex::new(&pattern).map_err(|_| invalid(error.to_string())))?;
+    let regex = words::compile(&pattern).or_else(|error| regex::bytes::Regex::new(&pattern).map_err(|_| invalid(error.to_string())))?;
     let groups = regex.captures_len() - 1;
     if table.secret_group > groups {
         return Err(invalid(format!("`secretGroup` is {}, but the last group of `regex` is {groups}", table.secret_group)));

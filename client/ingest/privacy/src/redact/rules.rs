@@ -3,9 +3,12 @@
 use std::{ops::Range, sync::OnceLock};
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 
-use super::value;
+use super::{
+    value::{self, NAME_KEYWORDS, NAMES},
+    words::compile,
+};
 
 /// Tokens that their issuers made recognizable: kind, keywords, pattern. The secret is the first group, or else the match.
 /// `START` is the start of a word, which may follow an escaped line break.
@@ -57,10 +60,6 @@ const PREFIXES: &[(&str, &str, &str)] = &[
     ("password", "identified password", r"(?i)\b(?:identified(?: with \w+)? by|(?:with|encrypted|login) password) +\\?'"),
     ("secret", "aws_se", r"\bset +aws_(?:secret_access_key|session_token) +"),
 ];
-
-/// Names of variables, flags, headers and members that hold a secret. A name counts if it ends with one of these.
-pub(super) const NAMES: &str = r"(?i)(?:pass(?:word|wd|phrase|code)?|pwd|secret|token|credentials?|authorization|(?:api|access|account|app|auth|client|encryption|license|master|private|secret|signing|subscription)[_-]?key(?:_base|-data)?|_auth)(?:[0-9]|_(?:prod|production|staging|dev|test|value))?";
-const NAME_KEYWORDS: &str = "pass pwd secret token credential authorization key _auth";
 
 /// A secret that a rule found.
 #[derive(Clone, Debug)]
@@ -212,11 +211,6 @@ impl Rule {
             positioned.into_iter().for_each(|(range, kind)| add(range, kind, Evidence::Position));
         }
     }
-}
-
-/// Classes such as `\w` are ASCII, as in Go, for which pattern files are written.
-pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(pattern).unicode(false).build()
 }
 
 #[cfg(test)]

@@ -4,9 +4,12 @@ use std::{ops::Range, sync::LazyLock};
 
 use regex::bytes::Regex;
 
-use super::{rules, words};
+use super::words;
 use crate::text::{after, before, is_listed, leading, trailing, window};
 
+/// Names of variables, flags, headers and members that hold a secret. A name counts if it ends with one of these.
+pub(super) const NAMES: &str = r"(?i)(?:pass(?:word|wd|phrase|code)?|pwd|secret|token|credentials?|authorization|(?:api|access|account|app|auth|client|encryption|license|master|private|secret|signing|subscription)[_-]?key(?:_base|-data)?|_auth)(?:[0-9]|_(?:prod|production|staging|dev|test|value))?";
+pub(super) const NAME_KEYWORDS: &str = "pass pwd secret token credential authorization key _auth";
 /// Nothing is searched for inside a value above this length, so that nested names cost linear time.
 const NESTED_BYTES_MAX: usize = 256;
 /// An RSA key of 16,384 bits takes less, even with line numbers.
@@ -16,12 +19,12 @@ const ORDINARY_TOKENS: [&str; 11] =
     ["page", "next", "continuation", "pagination", "sync", "cursor", "idempotency", "cancellation", "eos", "bos", "pad"];
 const TYPES: &str = "any bool boolean bytes int number optional required str string text unknown varchar";
 
-static NAME: LazyLock<Option<Regex>> = LazyLock::new(|| rules::compile(&format!("{}$", rules::NAMES)).ok());
+static NAME: LazyLock<Option<Regex>> = LazyLock::new(|| words::compile(&format!("{NAMES}$")).ok());
 
 /// Returns the kind of secret that a variable, flag or member of this name holds.
 pub(super) fn kind_of_name(name: &str) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
-    if !["pass", "pwd", "secret", "token", "credential", "auth", "key"].iter().any(|keyword| lower.contains(keyword)) {
+    if !NAME_KEYWORDS.split(' ').any(|keyword| lower.contains(keyword)) {
         return None;
     }
     let found = NAME.as_ref()?.find(name.as_bytes())?;

@@ -1,5 +1,7 @@
 //! Classifies single words: commands, paths, placeholders and random strings.
 
+use regex::bytes::{Regex, RegexBuilder};
+
 use crate::text::is_listed;
 
 /// Programs that run the command that follows them, and the shell's keywords that do.
@@ -79,4 +81,9 @@ pub(super) fn is_name_char(character: char) -> bool {
 
 pub(super) fn count(word: &str, class: fn(&u8) -> bool) -> usize {
     word.bytes().filter(class).count()
+}
+
+/// Classes such as `\w` are ASCII, as in Go, for which pattern files are written.
+pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(pattern).unicode(false).build()
 }

@@ -42,7 +42,7 @@ async fn containments_holds_purposes_and_owners_take_the_address() {
     assert_eq!([read("of-dana@acme.example", "token", DANA), read("other", DANA, DANA)], ["allow", "allow"]);
     assert_eq!(read("third", "token-3", "kim@acme.example"), "deny");
     ledger.sh(&format!(
-        "proofline payload hold place session of-{DANA} --matter '{DANA} v. Acme' --authority court $registrars
+        "proofline payload hold place session of-{DANA} --matter '{DANA} v. Acme' --authority court --signer rita=keys/rita.key.pem
         proofline contain suspend of-{DANA} --reason 'reported by {DANA}' --signer rita=keys/rita.key.pem
         proofline contain credential {DANA} --reason stolen --signer rita=keys/rita.key.pem"
     ));

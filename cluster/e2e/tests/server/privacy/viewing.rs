@@ -95,7 +95,7 @@ async fn the_report_shows_content_only_of_a_file_that_has_it() {
     let report = |option: &str| {
         ledger.sh(&format!(
             "proofline evidence export --session run --force --out run.zip {option} >&2; rm -f run.html trusted
-            proofline cluster trust-policy --out trusted >&2; proofline-verify --policy trusted --html run.html run.zip >&2; cat run.html"
+            proofline cluster trust-policy --out trusted >&2; proofline-verify --policy trusted --report run.html run.zip >&2; cat run.html"
         ))
     };
     let page = report("--payloads");
