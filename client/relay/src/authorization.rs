@@ -6,6 +6,7 @@
 mod action_retry;
 mod idempotency;
 mod messages;
+mod prompt;
 
 use std::{
     slice,
@@ -433,11 +434,10 @@ impl Tenant {
                 let Some(answer) = stage.answer().ok() else { continue };
                 if let RequestState::Running(_, run) = &*stage
                     && let Authorization::FailOpen(intent) = &run.authorization
+                    && self.enqueue(&[outcome_event((**intent).clone(), unknown.clone(), Vec::new())], Vec::new()).await.is_err()
                 {
-                    if self.enqueue(&[outcome_event((**intent).clone(), unknown.clone(), Vec::new())], Vec::new()).await.is_err() {
-                        // The next tick retries.
-                        continue;
-                    }
+                    // The next tick retries.
+                    continue;
                 }
                 if let RequestState::Running(_, run) = std::mem::replace(&mut *stage, RequestState::Completed(answer))
                     && let Authorization::Permit(permit) = run.authorization

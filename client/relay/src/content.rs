@@ -68,6 +68,11 @@ impl TenantContent {
         if self.stores(ContentKind::Arguments) { ArgumentStorage::Always } else { ArgumentStorage::ForApproval }
     }
 
+    /// Digests a prompt, so that it is recognized when it is sent again.
+    pub(crate) fn prompt_digest(&self, tenant: &str, text: &str) -> Result<Vec<u8>, Fault> {
+        Ok(self.policy.keyed_digest(tenant, &["prompt", text])?.to_vec())
+    }
+
     /// Queues the beginning of a result if results are stored, and returns its commitment.
     pub(crate) fn push_result(&self, caller: &str, result: Option<&Value>) -> Result<Option<v1::Commitment>, Fault> {
         let Some(result) = result.filter(|_| self.stores(ContentKind::Result)) else { return Ok(None) };

@@ -15,7 +15,7 @@ use crate::{
     config::{Config, TenantConfig},
     content::TenantContent,
     store::RelayStore,
-    telemetry::DocumentKeys,
+    telemetry::{DocumentKeys, TelemetryStores},
     upgrade::upgrade_store,
 };
 
@@ -28,7 +28,7 @@ pub(crate) struct TenantDirectory {
     /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their outcomes.
     pub(crate) signer: LaneSigner,
     pub(crate) content: TenantContent,
-    pub(crate) document_keys: Arc<DocumentKeys>,
+    document_keys: Arc<DocumentKeys>,
     queue_bytes_max: u64,
 }
 
@@ -74,6 +74,10 @@ impl TenantDirectory {
         let path = self.path.join("records.redb");
         upgrade_store(&path, &self.content, &self.document_keys).await?;
         Ok(Arc::new(RelayStore::open(&path, self.queue_bytes_max, collector.read_to().position)?))
+    }
+
+    pub(crate) fn telemetry_stores(&self, records: &Arc<RelayStore>) -> TelemetryStores {
+        TelemetryStores { records: Arc::clone(records), content: self.content.clone(), keys: Arc::clone(&self.document_keys) }
     }
 
     /// Reads the journals of the authorization lanes that were ever opened.

@@ -12,11 +12,8 @@ use crate::{
     caller::Caller,
     event::now_s,
     fault::{Fault, FaultCause},
-    recording::Acknowledgement,
-    request::{AuthorizationRequest, EventReport},
-    response::ApiError,
+    request::EventReport,
     store::{RelayStore, WriteOp},
-    tenant::Tenant,
 };
 
 /// How much longer than other idempotency records a prompt is remembered.
@@ -60,52 +57,9 @@ pub(crate) struct PromptLocks {
 }
 
 impl PromptLocks {
-    async fn lock(&self, session: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+    pub(crate) async fn lock(&self, session: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let position = usize::try_from(self.hasher.hash_one(session) % self.locks.len() as u64).ok()?;
         Some(self.locks.get(position)?.lock().await)
-    }
-}
-
-impl Tenant {
-    pub(crate) fn prompt_digest(&self, text: &str) -> Result<Vec<u8>, Fault> {
-        Ok(self.content.policy.keyed_digest(&self.id, &["prompt", text])?.to_vec())
-    }
-
-    /// Returns the event id of the prompt that led to a call, or nothing if that is not known. A new prompt in the request is recorded first.
-    pub(crate) async fn prompt_of(&self, request: &AuthorizationRequest, caller: &Caller) -> Result<Vec<u8>, ApiError> {
-        let read = |session: &str, turn| PromptRecord::read(&self.store, caller.name(), session, turn);
-        if let Some(prompt) = &request.prompt {
-            let digest = self.prompt_digest(prompt)?;
-            let known = || Ok::<_, Fault>(read(&request.session, None)?.filter(|latest| latest.digest == digest));
-            if let Some(known) = known()? {
-                return Ok(known.event_id);
-            }
-            let _lock = self.prompt_locks.lock(&request.session).await;
-            if known()?.is_none()
-                && let Err(problem) = self.record_events(&[prompt_report(request, prompt)], caller, Acknowledgement::EventsOnDisk).await
-            {
-                // A full queue must not cost the call its verdict.
-                tracing::warn!(tenant = self.id, session = request.session, "a prompt is not recorded: {}", problem.message);
-            }
-            return Ok(known()?.map(|known| known.event_id).unwrap_or_default());
-        }
-        // A sub-agent's turn is its parent's, or one of its own that no hook reports.
-        let (turn, parent) = (request.turn.as_deref(), Some(request.parent_session.as_str()).filter(|parent| !parent.is_empty()));
-        let places = [Some((request.session.as_str(), turn)), parent.zip(turn.map(Some)), parent.zip(Some(None))];
-        for (session, turn) in places.into_iter().flatten() {
-            if let Some(found) = read(session, turn)? {
-                return Ok(found.event_id);
-            }
-        }
-        Ok(Vec::new())
-    }
-}
-
-fn prompt_report(request: &AuthorizationRequest, prompt: &str) -> EventReport {
-    EventReport {
-        agent: request.agent.clone(),
-        subject: request.subject.clone(),
-        ..EventReport::of_prompt(request.session.clone(), request.parent_session.clone(), prompt.to_owned())
     }
 }
 

@@ -107,7 +107,7 @@ impl Tenant {
             let payload = report.payloads.iter().find(|payload| payload.name == PROMPT);
             if matches!(event.body, Some(Body::IntentDeclared(_))) && (report.prompt.is_some() || payload.is_some()) {
                 let text = report.prompt.as_deref().or_else(|| payload?.text.as_deref());
-                let digest = text.map(|text| self.prompt_digest(text)).transpose()?.unwrap_or_default();
+                let digest = text.map(|text| self.content.prompt_digest(&self.id, text)).transpose()?.unwrap_or_default();
                 writes.extend(PromptRecord { event_id: event.event_id.clone(), digest }.writes(
                     caller,
                     &report.session,

@@ -43,7 +43,7 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
     let collector = directory.open_lane(0).context("stop the relay first")?;
     let records = directory.open_store(&collector).await?;
     // The events of a span have the same ids wherever they are made.
-    telemetry::drain(config, directory, &records).await?;
+    telemetry::drain(config, directory.telemetry_stores(&records)).await?;
 
     let (queue_backlog, question_lanes) = (collector.backlog(), directory.authorization_lanes()?);
     let mut undelivered = UndeliveredEvents::default();

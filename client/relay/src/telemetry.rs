@@ -30,7 +30,6 @@ use crate::{
     caller::Caller,
     config::{TenantConfig, tools},
     content::TenantContent,
-    directory::TenantDirectory,
     event::{PROTOCOL, QueuedEvent, now_s},
     fault::Fault,
     progress::DeliveryProgress,
@@ -101,10 +100,10 @@ pub(crate) struct TelemetryRecorder {
 }
 
 /// Where recorded telemetry goes.
-struct TelemetryStores {
-    records: Arc<RelayStore>,
-    content: TenantContent,
-    keys: Arc<DocumentKeys>,
+pub(crate) struct TelemetryStores {
+    pub(crate) records: Arc<RelayStore>,
+    pub(crate) content: TenantContent,
+    pub(crate) keys: Arc<DocumentKeys>,
 }
 
 /// One caller's mapping settings and buffered spans.
@@ -115,8 +114,8 @@ struct CallerTelemetry {
 
 impl TelemetryReceiver {
     /// Resumes from the state on disk.
-    pub(crate) fn open(config: &TenantConfig, directory: &TenantDirectory, records: &Arc<RelayStore>) -> Result<(Self, TelemetryRecorder)> {
-        let keys = Arc::clone(&directory.document_keys);
+    pub(crate) fn open(config: &TenantConfig, stores: TelemetryStores) -> Result<(Self, TelemetryRecorder)> {
+        let (keys, records) = (Arc::clone(&stores.keys), Arc::clone(&stores.records));
         let (sender, arrived) = mpsc::channel(QUEUE_CAPACITY);
         let counts = Arc::new(TelemetryCounters::default());
         let mut recorder = TelemetryRecorder {
@@ -127,7 +126,7 @@ impl TelemetryReceiver {
             config: config.clone(),
             tools: tools(config)?,
             lost: Vec::new(),
-            stores: TelemetryStores { records: Arc::clone(records), content: directory.content.clone(), keys: Arc::clone(&keys) },
+            stores,
         };
         let store::StoredTelemetry { documents, marks, watches } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
@@ -214,8 +213,8 @@ impl TelemetryReceiver {
 }
 
 /// Queues the events of all telemetry on the disk now, without waiting for further spans.
-pub(crate) async fn drain(config: &TenantConfig, directory: &TenantDirectory, records: &Arc<RelayStore>) -> Result<()> {
-    let (_, mut recorder) = TelemetryReceiver::open(config, directory, records)?;
+pub(crate) async fn drain(config: &TenantConfig, stores: TelemetryStores) -> Result<()> {
+    let (_, mut recorder) = TelemetryReceiver::open(config, stores)?;
     for (caller, speaker) in &mut recorder.callers {
         let mut has_more = true;
         while has_more {

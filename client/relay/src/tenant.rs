@@ -73,7 +73,7 @@ impl Tenant {
         let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted, |lane| {
             directory.content.configure(lane)
         })?;
-        let (telemetry, teller) = TelemetryReceiver::open(config, &directory, &records)?;
+        let (telemetry, teller) = TelemetryReceiver::open(config, directory.telemetry_stores(&records))?;
 
         let tenant = Arc::new(Self {
             id: config.id.clone(),

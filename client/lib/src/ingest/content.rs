@@ -7,7 +7,6 @@ mod policy;
 mod queue;
 mod sealed_store;
 mod shares;
-mod uploader;
 
 pub use policy::{Content, ContentError, ContentPolicy, RESULT_BYTES_MAX};
 pub(crate) use policy::{PAYLOAD_BYTES_MAX, name_owners, owner_tags};

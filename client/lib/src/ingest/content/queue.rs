@@ -4,6 +4,7 @@
 //! receipts that it recovers after a crash. No I/O happens under the queue's lock.
 
 mod state;
+mod uploader;
 
 use std::{
     collections::BTreeSet,
@@ -24,11 +25,10 @@ use tokio::{
     task::JoinSet,
 };
 
-pub(super) use self::state::{Priority, QueueState, QueuedPayload};
+use self::state::{Priority, QueueState, QueuedPayload};
 use super::{
     policy::{Content, PAYLOAD_BYTES_MAX, name_owners},
     sealed_store::{RecordId, SealedStore},
-    uploader,
 };
 use crate::{connection::client::Client, ingest::truncation::truncate_event};
 
@@ -87,30 +87,30 @@ pub struct ContentQueue {
 }
 
 #[derive(Debug)]
-pub(super) struct SharedQueue {
-    pub(super) client: Client,
-    pub(super) collector_id: String,
-    pub(super) store: SealedStore,
+struct SharedQueue {
+    client: Client,
+    collector_id: String,
+    store: SealedStore,
     state: Mutex<QueueState>,
     /// Wakes the uploader of each priority.
     ready: [Notify; 2],
     /// Ends the uploader's wait for a fuller batch.
-    pub(super) flush: Notify,
+    flush: Notify,
     /// Changes whenever payloads leave the queue.
-    pub(super) removals: watch::Sender<()>,
+    removals: watch::Sender<()>,
 }
 
 /// A record of the sealed store. Its tag is the index of its entry.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct ContentRecord {
+struct ContentRecord {
     #[prost(string, tag = "1")]
     caller: String,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) digest: Vec<u8>,
+    digest: Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
-    pub(super) salt: Vec<u8>,
+    salt: Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) content: Vec<u8>,
+    content: Vec<u8>,
 }
 
 /// Decodes only the commitments of an event.
@@ -320,11 +320,11 @@ impl ContentQueue {
 }
 
 impl SharedQueue {
-    pub(super) fn state(&self) -> MutexGuard<'_, QueueState> {
+    fn state(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn ready(&self, priority: Priority) -> &Notify {
+    fn ready(&self, priority: Priority) -> &Notify {
         let [approval, normal] = &self.ready;
         match priority {
             Priority::Approval => approval,
@@ -333,17 +333,17 @@ impl SharedQueue {
     }
 
     /// Takes a payload out of the queue, and destroys it.
-    pub(super) fn remove(&self, state: &mut QueueState, id: RecordId) {
+    fn remove(&self, state: &mut QueueState, id: RecordId) {
         state.remove(id);
         self.store.remove(id);
         self.removals.send_replace(());
     }
 
-    pub(super) fn mark(&self) -> QueueMark {
+    fn mark(&self) -> QueueMark {
         QueueMark(self.store.next_id())
     }
 
-    pub(super) fn discard_unclaimed(&self, before: QueueMark) {
+    fn discard_unclaimed(&self, before: QueueMark) {
         let mut state = self.state();
         for id in state.unclaimed_before(before.0) {
             self.remove(&mut state, id);

@@ -17,14 +17,14 @@ const QUOTA_BYTES_DEFAULT: u64 = 16 << 30;
 
 /// Payloads of each priority are uploaded independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::ingest::content) enum Priority {
+pub(super) enum Priority {
     /// An approver is about to read it.
     Approval,
     Normal,
 }
 
 #[derive(Debug)]
-pub(in crate::ingest::content) struct QueuedPayload {
+pub(super) struct QueuedPayload {
     caller: String,
     digest: Vec<u8>,
     bytes: u64,
@@ -40,7 +40,7 @@ impl QueuedPayload {
 }
 
 #[derive(Debug)]
-pub(in crate::ingest::content) struct QueueState {
+pub(super) struct QueueState {
     payloads: BTreeMap<RecordId, QueuedPayload>,
     by_digest: HashMap<Vec<u8>, Vec<RecordId>>,
     /// Payloads without an entry.
@@ -158,7 +158,7 @@ impl QueueState {
     }
 
     /// Returns the oldest scheduled payloads with their entries, as many as one request takes, and whether more are scheduled.
-    pub(in crate::ingest::content) fn next_batch(&self, priority: Priority) -> (Vec<(RecordId, u64)>, bool) {
+    pub(super) fn next_batch(&self, priority: Priority) -> (Vec<(RecordId, u64)>, bool) {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for (_, id) in self.scheduled.range((priority, RecordId(0))..=(priority, RecordId(u64::MAX))) {
             let Some(QueuedPayload { index: Some(index), bytes: size, .. }) = self.payloads.get(id) else { continue };
@@ -178,7 +178,7 @@ impl QueueState {
         commitment.size_bytes == 0 || self.quota.shares.try_take(queued.map_or(caller, |it| &it.caller), commitment.size_bytes)
     }
 
-    pub(in crate::ingest::content) fn note_quota(&mut self, head: &v1::GetCollectorHeadResponse) {
+    pub(super) fn note_quota(&mut self, head: &v1::GetCollectorHeadResponse) {
         // Nodes of the first release do not send it.
         let Some(registration) = &head.registration else { return };
         self.quota.renew();
@@ -194,16 +194,16 @@ impl QueueState {
         self.quota.set(self.quota.limit, self.quota.limit);
     }
 
-    pub(in crate::ingest::content) fn count_dropped(&mut self, reason: DropReason) -> DropReason {
+    pub(super) fn count_dropped(&mut self, reason: DropReason) -> DropReason {
         *self.counters.dropped.entry(reason).or_default() += 1;
         reason
     }
 
-    pub(in crate::ingest::content) fn counters(&mut self) -> &mut ContentStats {
+    pub(super) fn counters(&mut self) -> &mut ContentStats {
         &mut self.counters
     }
 
-    pub(in crate::ingest::content) fn stats(&self) -> ContentStats {
+    pub(super) fn stats(&self) -> ContentStats {
         ContentStats {
             waiting: self.payloads.len() as u64,
             waiting_bytes: self.room.total() + self.reserve.total(),

@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use proofline_proto::{backoff::Backoff, content::DropReason, v1};
 use prost::Message as _;
 
-use super::{
-    queue::{ContentRecord, Priority, SharedQueue},
-    sealed_store::RecordId,
+use super::{ContentRecord, Priority, SharedQueue};
+use crate::{
+    connection::client::Link,
+    ingest::{content::sealed_store::RecordId, payload::PayloadUpload},
 };
-use crate::{connection::client::Link, ingest::payload::PayloadUpload};
 
 /// How long content waits for a fuller batch. Each batch costs every node a sync, which competes with those that verdicts wait for.
 const LINGER: Duration = Duration::from_millis(200);

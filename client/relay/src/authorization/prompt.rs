@@ -1,0 +1,50 @@
+//! Links a call to the prompt that led to it.
+
+use crate::{
+    caller::Caller,
+    fault::Fault,
+    prompts::PromptRecord,
+    recording::Acknowledgement,
+    request::{AuthorizationRequest, EventReport},
+    response::ApiError,
+    tenant::Tenant,
+};
+
+impl Tenant {
+    /// Returns the event id of the prompt that led to a call, or nothing if that is not known. A new prompt in the request is recorded first.
+    pub(super) async fn prompt_of(&self, request: &AuthorizationRequest, caller: &Caller) -> Result<Vec<u8>, ApiError> {
+        let read = |session: &str, turn| PromptRecord::read(&self.store, caller.name(), session, turn);
+        if let Some(prompt) = &request.prompt {
+            let digest = self.content.prompt_digest(&self.id, prompt)?;
+            let known = || Ok::<_, Fault>(read(&request.session, None)?.filter(|latest| latest.digest == digest));
+            if let Some(known) = known()? {
+                return Ok(known.event_id);
+            }
+            let _lock = self.prompt_locks.lock(&request.session).await;
+            if known()?.is_none()
+                && let Err(problem) = self.record_events(&[prompt_report(request, prompt)], caller, Acknowledgement::EventsOnDisk).await
+            {
+                // A full queue must not cost the call its verdict.
+                tracing::warn!(tenant = self.id, session = request.session, "a prompt is not recorded: {}", problem.message);
+            }
+            return Ok(known()?.map(|known| known.event_id).unwrap_or_default());
+        }
+        // A sub-agent's turn is its parent's, or one of its own that no hook reports.
+        let (turn, parent) = (request.turn.as_deref(), Some(request.parent_session.as_str()).filter(|parent| !parent.is_empty()));
+        let places = [Some((request.session.as_str(), turn)), parent.zip(turn.map(Some)), parent.zip(Some(None))];
+        for (session, turn) in places.into_iter().flatten() {
+            if let Some(found) = read(session, turn)? {
+                return Ok(found.event_id);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn prompt_report(request: &AuthorizationRequest, prompt: &str) -> EventReport {
+    EventReport {
+        agent: request.agent.clone(),
+        subject: request.subject.clone(),
+        ..EventReport::of_prompt(request.session.clone(), request.parent_session.clone(), prompt.to_owned())
+    }
+}
