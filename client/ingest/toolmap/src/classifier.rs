@@ -1,6 +1,10 @@
 //! Classifies the calls of a session in chronological order.
 
-use std::collections::BTreeMap;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
+};
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::v1;
@@ -8,14 +12,51 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    condition::CallClassification,
-    json_path::{CallValues, JsonPath, PathRoot, SubjectMapper},
+    amount,
+    condition::{CallClassification, Condition},
+    effects::{self, LineEffects},
+    json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     name,
     pseudonym::Pseudonyms,
-    shell,
+    shell::{self, Dialect},
     spec::{AmountSpec, Comparison, CountLimit, ToolResource, ToolSpec},
+    workspace::Workspace,
 };
+
+/// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run unless a person has approved it.
+pub const UNREADABLE: &str = "unreadable";
+/// How much of an unreadable value a message shows.
+const SHOWN_CHARACTERS_MAX: usize = 60;
+
+/// An amount or a resource that the map names, and that is missing, ambiguous or unreadable in a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadableValue {
+    path: String,
+    problem: String,
+}
+
+impl UnreadableValue {
+    fn at(place: &JsonPath, seen: &CallValues<'_>) -> Self {
+        let problem = match place.values(seen).as_slice() {
+            _ if place.is_missing(seen) => "is missing".to_owned(),
+            _ if place.is_ambiguous(seen) => "is given twice, in different case".to_owned(),
+            values => {
+                let text = values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+                let shown: String = text.chars().take(SHOWN_CHARACTERS_MAX).collect();
+                format!("cannot be read: {shown}{}", if shown.len() < text.len() { "…" } else { "" })
+            }
+        };
+        Self { path: place.to_string(), problem }
+    }
+}
+
+/// Names the value, so it must not enter the log.
+impl fmt::Display for UnreadableValue {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "`{}` {}", self.path, self.problem)
+    }
+}
 
 /// A tool call, as an agent makes it.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +94,7 @@ pub struct CallEffects {
 pub struct CallClassifier<'a> {
     map: &'a ToolMap,
     subjects: SubjectMapper<'a>,
+    workspace: Workspace,
     /// The newest record of each resource.
     known: BTreeMap<String, Value>,
 }
@@ -68,7 +110,18 @@ impl<'a> CallClassifier<'a> {
     /// Begins with nothing known. Users of `issuer` become subjects as `pseudonyms` says.
     #[must_use]
     pub fn new(map: &'a ToolMap, issuer: &'a str, pseudonyms: &'a Pseudonyms) -> Self {
-        Self { map, subjects: SubjectMapper { issuer, pseudonyms, keeps: |_| false }, known: BTreeMap::new() }
+        Self {
+            map,
+            subjects: SubjectMapper { issuer, pseudonyms, keeps: |_| false },
+            workspace: Workspace::default(),
+            known: BTreeMap::new(),
+        }
+    }
+
+    /// Resolves paths in a workspace. Without one, relative paths count as outside the project.
+    #[must_use]
+    pub fn in_workspace(self, workspace: Workspace) -> Self {
+        Self { workspace, ..self }
     }
 
     /// Leaves the users for which `keeps` is true as they are, for a later filter that gives them their pseudonyms.
@@ -86,17 +139,23 @@ impl<'a> CallClassifier<'a> {
     /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call intent.
     #[must_use]
     pub fn intend(&mut self, call: &Call<'_>) -> CallIntent {
+        self.intend_checked(call).0
+    }
+
+    /// Like [`Self::intend`], and returns the values for which the intent has the tag [`UNREADABLE`].
+    #[must_use]
+    pub fn intend_checked(&mut self, call: &Call<'_>) -> (CallIntent, Vec<UnreadableValue>) {
         let (server, tool) = name::split(call.server, call.tool);
         let tool = v1::Tool { server_id: server.to_owned(), name: tool.to_owned(), ..Default::default() };
-        let (intent, arguments) = match self.find(call, None) {
+        let ((intent, unreadable), arguments) = match self.find(call, None) {
             Some(known) => (known.intent(self.map, tool), known.canonical_arguments()),
             None => {
                 let intent = v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), tool: Some(tool), ..Default::default() };
-                (intent, canonical_json(call.arguments.clone()))
+                ((intent, Vec::new()), canonical_json(call.arguments.clone()))
             }
         };
         let action_digest = arguments.as_ref().map(|text| Sha256::digest(text).to_vec()).unwrap_or_default();
-        CallIntent { intent: v1::ActionIntent { action_digest, ..intent }, arguments }
+        (CallIntent { intent: v1::ActionIntent { action_digest, ..intent }, arguments }, unreadable)
     }
 
     /// Returns the effects of a successful call, and caches the records in its result for later calls. A result that is not JSON is
@@ -110,7 +169,7 @@ impl<'a> CallClassifier<'a> {
 
     fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {
         let tool = self.map.find(call.server, call.tool)?;
-        let before = CallValues { arguments: call.arguments, result: None, known: None, matched: None };
+        let before = CallValues { arguments: call.arguments, result: None, known: None, matched: None, workspace: &self.workspace };
         let uris = tool.resource.iter().filter_map(|it| it.uri.fill(&before, self.subjects));
         let known = uris.into_iter().find_map(|uri| self.known.get(&uri));
         Some(MappedCall { tool, values: CallValues { known, result, ..before }, subjects: self.subjects })
@@ -118,67 +177,124 @@ impl<'a> CallClassifier<'a> {
 }
 
 impl MappedCall<'_> {
-    fn intent(&self, map: &ToolMap, tool: v1::Tool) -> v1::ActionIntent {
+    fn intent(&self, map: &ToolMap, tool: v1::Tool) -> (v1::ActionIntent, Vec<UnreadableValue>) {
         let before = CallValues { result: None, ..self.values };
-        let resources = self.tool.resource.iter().filter(|it| it.uri.is_of_intent());
-        let mut resources: Vec<_> = resources.filter_map(|it| self.resource(it, &before)).collect();
+        let mut unreadable = Vec::new();
+        let mut resources = self.intended_resources(&before, &mut unreadable);
         if let Some(first) = resources.first_mut() {
             first.tags.extend(self.check_tags(|root| root != PathRoot::Result));
         }
         let amount_minor = match &self.tool.amount {
             Some(AmountSpec::Paid { place, minor_units }) if place.root == PathRoot::Arguments => {
-                sum(&place.values(&before), *minor_units, is_any)
+                let amounts: Vec<_> = place.elements(&before).into_iter().map(|value| amount::minor(value, *minor_units)).collect();
+                if amounts.contains(&None) || (place.is_missing(&before) && !place.is_in_empty_list(&before)) || place.is_ambiguous(&before)
+                {
+                    unreadable.push(UnreadableValue::at(place, &before));
+                }
+                amount::total(amounts.into_iter().flatten())
             }
             Some(AmountSpec::Paid { .. } | AmountSpec::Refunded { .. }) | None => 0,
         };
         let (verb, tier, egress) = (self.tool.verb, self.tool.tier, self.tool.egress);
         let name = [tool.server_id.as_str(), &tool.name].join("/");
-        let mut meaning = CallClassification { verb, tier, egress, resources, tool_uri: format!("tool:{}", name.trim_start_matches('/')) };
-        let given = self.tool.shell.iter().flat_map(|place| place.values(&before));
-        let commands: Vec<String> = given.flat_map(shell::commands).collect();
+        let tool_uri = format!("tool:{}", name.trim_start_matches('/'));
+        let mut meaning = CallClassification { verb, tier, egress, resources, tool_uri, by_uri: HashMap::new(), indexed: 0 };
+        let effects = self.line_effects(map, &before);
+        effects.classify(&mut meaning);
         // What the tool's own conditions find is looked at by those of every tool.
-        for condition in self.tool.when.values().chain(map.when.values()) {
-            condition.apply(&before, &commands, self.subjects, &mut meaning);
+        let conditions = || self.tool.when.values().chain(map.when.values());
+        let given =
+            self.tool.shell.iter().filter(|_| conditions().any(Condition::matches_commands)).flat_map(|place| place.values(&before));
+        let commands: Vec<String> = given.flat_map(shell::commands).collect();
+        for condition in conditions() {
+            condition.apply(&before, (&commands, &effects), self.subjects, &mut meaning);
         }
-        let mut resources = meaning.resources;
-        if resources.len() > EVENT_LIST_MAX {
-            // Resources with attributes come first, so that truncation drops the others.
-            resources.sort_by_key(|it| it.tags.is_empty());
+        effects.finish(&mut meaning);
+        // Exporters of telemetry often leave the arguments out.
+        if before.workspace.is_assumed() && before.arguments.is_null() {
+            unreadable.clear();
         }
-        v1::ActionIntent {
+        for value in &unreadable {
+            meaning.update(&format!("{UNREADABLE}:{}", value.path), |resource| resource.tags = vec![UNREADABLE.to_owned()]);
+        }
+        let intent = v1::ActionIntent {
             verb: meaning.verb.into(),
             tool: Some(v1::Tool { tier: meaning.tier.into(), ..tool }),
-            resources: resources.into_iter().take(EVENT_LIST_MAX).map(cut).collect(),
+            resources: fit(meaning.resources),
             egress: meaning.egress.into(),
             amount_minor,
             ..Default::default()
+        };
+        (intent, unreadable)
+    }
+
+    fn line_effects(&self, map: &ToolMap, before: &CallValues<'_>) -> LineEffects {
+        let (mut effects, mut workspace) = (LineEffects::default(), before.workspace.clone());
+        let dialect = match self.tool.dialect {
+            Dialect::Native if workspace.is_windows() => Dialect::PowerShell,
+            Dialect::Native => Dialect::Posix,
+            dialect => dialect,
+        };
+        if let Some(directory) = self.tool.directory.iter().flat_map(|place| place.texts(before)).next() {
+            workspace.cwd = workspace.resolve(directory);
         }
+        for line in self.tool.shell.iter().flat_map(|place| place.values(before)) {
+            effects::read(line, dialect, &map.program, &workspace, &mut effects);
+        }
+        for pattern in self.tool.shows.iter().flat_map(|place| place.texts(before)) {
+            effects.note_pattern(pattern, &workspace);
+        }
+        effects
+    }
+
+    /// A tool may name its resource by any one of several arguments. If it has none of them, its resources keep their attributes, with `?`
+    /// for the values. That is unreadable, except in development, where tools default to the working directory.
+    fn intended_resources(&self, before: &CallValues<'_>, unreadable: &mut Vec<UnreadableValue>) -> Vec<v1::Resource> {
+        let specs = || self.tool.resource.iter().filter(|spec| spec.uri.is_of_intent());
+        let is_given = |place: &JsonPath| !place.is_missing(before) || place.is_in_empty_list(before);
+        let has_any = specs().any(|spec| spec.uri.arguments().count() > 0 && spec.uri.arguments().all(is_given));
+        let mut resources = Vec::new();
+        for spec in specs() {
+            let Expansion { mut texts, unreadable: mut place } = spec.uri.fill_all(before, self.subjects);
+            let is_required = !has_any && !spec.optional && spec.environment != v1::Environment::Development;
+            if let Some(missing) = spec.uri.arguments().find(|place| is_required && !is_given(place)) {
+                place = Some(missing);
+                texts.extend((!(before.workspace.is_assumed() && before.arguments.is_null())).then(|| spec.uri.without_values()));
+            }
+            unreadable.extend(place.filter(|place| place.root == PathRoot::Arguments).map(|place| UnreadableValue::at(place, before)));
+            resources.extend(self.resources(spec, texts, before));
+        }
+        resources
     }
 
     fn effects(&self) -> CallEffects {
-        let mut resources: Vec<_> =
-            self.tool.resource.iter().filter_map(|it| self.resource(it, &self.values)).take(EVENT_LIST_MAX).collect();
+        let all = |spec| self.resources(spec, spec.uri.fill_all(&self.values, self.subjects).texts, &self.values);
+        let mut resources: Vec<_> = self.tool.resource.iter().flat_map(all).collect();
         if let Some(first) = resources.first_mut() {
             first.tags.extend(self.check_tags(|_| true));
         }
+        let records = match &self.tool.records {
+            Some(place) => place.values(&self.values).into_iter().map(|it| it.as_array().map_or(1, |items| items.len() as u64)).sum(),
+            None => resources.len() as u64,
+        };
         let access = |resource| v1::DataAccess {
-            resource: Some(cut(resource)),
+            resource: Some(resource),
             verb: self.tool.verb.into(),
             records: 1,
             status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
         };
-        let accesses: Vec<_> = resources.into_iter().map(access).collect();
-        let records = match &self.tool.records {
-            Some(place) => place.values(&self.values).into_iter().map(|it| it.as_array().map_or(1, |items| items.len() as u64)).sum(),
-            None => accesses.len() as u64,
+        let read = |values: Vec<&Value>, minor_units: u64| {
+            values.into_iter().filter_map(|value| amount::minor(value, minor_units)).collect::<Vec<_>>()
         };
         let amount_minor = match &self.tool.amount {
-            Some(AmountSpec::Paid { place, minor_units }) => sum(&place.values(&self.values), *minor_units, is_any),
-            Some(AmountSpec::Refunded { place, minor_units }) => sum(&self.added(place), *minor_units, is_negative),
+            Some(AmountSpec::Paid { place, minor_units }) => amount::total(read(place.elements(&self.values), *minor_units).into_iter()),
+            Some(AmountSpec::Refunded { place, minor_units }) => {
+                amount::total(read(self.added(place), *minor_units).into_iter().filter(|minor| *minor < 0))
+            }
             None => 0,
         };
-        CallEffects { accesses, records, amount_minor }
+        CallEffects { accesses: fit(resources).into_iter().map(access).collect(), records, amount_minor }
     }
 
     /// Returns the elements of a list that this call added: those beyond what was known of it, the last where nothing was.
@@ -191,18 +307,31 @@ impl MappedCall<'_> {
         values.into_iter().skip(known).collect()
     }
 
-    fn resource(&self, spec: &ToolResource, seen: &CallValues<'_>) -> Option<v1::Resource> {
-        let owner = spec.owner.as_ref().and_then(|place| place.text(seen));
-        let owner = owner.map(|user| format!("owner:{}", self.subjects.subject(&user)));
-        Some(v1::Resource {
-            uri: spec.uri.fill(seen, self.subjects)?,
+    /// Builds a resource for each URI. A list of owners or tags that is as long as that of the URIs gives each resource its own.
+    fn resources(&self, spec: &ToolResource, uris: Vec<String>, seen: &CallValues<'_>) -> Vec<v1::Resource> {
+        let owners =
+            spec.owner.iter().map(|place| place.names(seen).iter().map(|user| format!("owner:{}", self.subjects.subject(user))).collect());
+        let tags: Vec<Vec<String>> = owners.chain(spec.tags.iter().map(|tag| tag.fill_all(seen, self.subjects).texts)).collect();
+        let count = uris.len();
+        let tags_of = |position: usize| {
+            tags.iter().flat_map(move |list| {
+                list.iter().skip(if list.len() == count { position } else { 0 }).take(if list.len() == count {
+                    1
+                } else {
+                    EVENT_LIST_MAX + 1
+                })
+            })
+        };
+        let resource = |(position, uri)| v1::Resource {
+            uri,
             system: spec.system.clone(),
             kind: spec.kind.into(),
             environment: spec.environment.into(),
             classification: spec.classification.into(),
-            tags: owner.into_iter().chain(spec.tags.iter().filter_map(|tag| tag.fill(seen, self.subjects))).collect(),
+            tags: tags_of(position).cloned().collect(),
             region: spec.region.clone(),
-        })
+        };
+        uris.into_iter().enumerate().map(resource).collect()
     }
 
     /// Returns the tags of comparisons and counts at places of some roots.
@@ -282,65 +411,31 @@ impl CountLimit {
     }
 }
 
-/// An event of the ledger has short lists.
-fn cut(mut resource: v1::Resource) -> v1::Resource {
-    resource.tags.truncate(EVENT_LIST_MAX);
-    resource
-}
-
-fn is_any(_: i128) -> bool {
-    true
-}
-
-fn is_negative(minor: i128) -> bool {
-    minor < 0
-}
-
-/// Sums up amounts of one kind, in minor units. What is no number, or too large to be money, does not count.
-fn sum(values: &[&Value], minor_units: u64, counts: fn(i128) -> bool) -> u64 {
-    let amounts = values.iter().filter_map(|value| minor(value, minor_units)).filter(|minor| counts(*minor));
-    u64::try_from(amounts.sum::<i128>().abs()).unwrap_or_default()
-}
-
-/// Reads a decimal number, exactly.
-fn minor(value: &Value, minor_units: u64) -> Option<i128> {
-    let text = match value {
-        Value::Number(number) => number.to_string(),
-        Value::String(text) => text.clone(),
-        Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
-    };
-    let (sign, digits) = text.strip_prefix('-').map_or((1, text.as_str()), |digits| (-1, digits));
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_money = whole.len() <= 15 && fraction.len() <= 9 && !whole.is_empty();
-    let is_number = whole.chars().chain(fraction.chars()).all(|it| it.is_ascii_digit());
-    if !is_money || !is_number {
-        return None;
+/// Fits resources into an event. Those without attributes go first, and one resource stands for all that do not fit: it has their highest
+/// classification and environment, and their tags, so that rules judge every one.
+fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
+    if resources.len() > EVENT_LIST_MAX {
+        resources.sort_by_key(|it| (it.tags.is_empty(), Reverse(it.classification), Reverse(it.environment)));
+        let rest = resources.split_off(EVENT_LIST_MAX - 1);
+        let highest = |of: fn(&v1::Resource) -> i32| rest.iter().map(of).max().unwrap_or(0);
+        let (classification, environment) = (highest(|it| it.classification), highest(|it| it.environment));
+        let tags: BTreeSet<_> = rest.iter().flat_map(|it| &it.tags).cloned().collect();
+        resources.push(v1::Resource {
+            uri: format!("[cut: {} more]", rest.len()),
+            classification,
+            environment,
+            tags: tags.into_iter().collect(),
+            ..Default::default()
+        });
     }
-    let scale = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
-    let exact: i128 = format!("{whole}{fraction}").parse().ok()?;
-    Some(sign * exact * i128::from(minor_units) / scale)
+    for resource in resources.iter_mut().filter(|resource| resource.tags.len() > EVENT_LIST_MAX) {
+        // The names that rules look for are short, unlike those of owners.
+        resource.tags.sort_by_key(String::len);
+        resource.tags.truncate(EVENT_LIST_MAX - 1);
+        resource.tags.push(UNREADABLE.to_owned());
+    }
+    resources
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn amounts_are_exact_in_minor_units() {
-        let of = |value: Value| minor(&value, 100);
-        assert_eq!(of(json!(-6594)), Some(-659_400));
-        assert_eq!(of(json!(12.5)), Some(1_250));
-        assert_eq!(of(json!("0.10")), Some(10));
-        for none in [json!("12 dollars"), json!(null), json!(1e30), json!("")] {
-            assert_eq!(of(none.clone()), None, "{none}");
-        }
-    }
-
-    #[test]
-    fn only_what_is_negative_is_refunded() {
-        let list = [json!(7136), json!(-6594), json!(-2)];
-        assert_eq!(sum(&list.iter().collect::<Vec<_>>(), 100, is_negative), 659_600);
-    }
-}
+mod tests;

@@ -1,11 +1,14 @@
 //! Conditions: patterns that are matched against a call, and how a match changes its classification.
 
+use std::collections::HashMap;
+
 use proofline_proto::v1;
 use regex::Regex;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::{
+    effects::LineEffects,
     enums,
     json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
 };
@@ -51,6 +54,10 @@ enum MatchTarget {
     Commands,
     /// The URI of each resource.
     Resources,
+    /// The name of each file that a command or a search may show.
+    Reads,
+    /// The name of each file that a command writes, moves or removes.
+    Writes,
     /// Each string at a JSON path.
     Texts(JsonPath),
 }
@@ -62,6 +69,8 @@ impl TryFrom<String> for MatchTarget {
         match text.as_str() {
             "commands" => Ok(Self::Commands),
             "resources" => Ok(Self::Resources),
+            "reads" => Ok(Self::Reads),
+            "writes" => Ok(Self::Writes),
             _ => text.try_into().map(Self::Texts),
         }
     }
@@ -78,7 +87,8 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<MatchTarget>, D
         Names::One(name) => vec![name],
         Names::More(names) => names,
     };
-    let told = |error: JsonPathError| de::Error::custom(format!("{error}; expected a JSON path, `commands` or `resources`"));
+    let told =
+        |error: JsonPathError| de::Error::custom(format!("{error}; expected a JSON path, `commands`, `reads`, `writes` or `resources`"));
     names.into_iter().map(|name| MatchTarget::try_from(name).map_err(told)).collect()
 }
 
@@ -104,6 +114,9 @@ pub(crate) struct CallClassification {
     pub(crate) resources: Vec<v1::Resource>,
     /// Stands for the tool where something is to be said of a call that touches nothing by name.
     pub(crate) tool_uri: String,
+    /// The index of each resource by its URI, as far as `resources` has been indexed.
+    pub(crate) by_uri: HashMap<String, usize>,
+    pub(crate) indexed: usize,
 }
 
 /// A pattern's match: the resource that matched, if any, and the named groups.
@@ -113,10 +126,22 @@ struct PatternMatch {
 }
 
 impl Condition {
-    pub(crate) fn apply(&self, seen: &CallValues<'_>, commands: &[String], subjects: SubjectMapper<'_>, meaning: &mut CallClassification) {
+    pub(crate) fn matches_commands(&self) -> bool {
+        self.of.iter().any(|target| matches!(target, MatchTarget::Commands))
+    }
+
+    pub(crate) fn apply(
+        &self,
+        seen: &CallValues<'_>,
+        (commands, files): (&[String], &LineEffects),
+        subjects: SubjectMapper<'_>,
+        meaning: &mut CallClassification,
+    ) {
         let look = |of: &MatchTarget| -> Vec<PatternMatch> {
             match of {
                 MatchTarget::Commands => commands.iter().flat_map(|command| self.find(command, None)).collect(),
+                MatchTarget::Reads => files.reads.iter().flat_map(|file| self.find(file, None)).collect(),
+                MatchTarget::Writes => files.writes.iter().flat_map(|file| self.find(file, None)).collect(),
                 MatchTarget::Resources => {
                     meaning.resources.iter().enumerate().flat_map(|(at, resource)| self.find(&resource.uri, Some(at))).collect()
                 }
@@ -135,7 +160,7 @@ impl Condition {
         for PatternMatch { resource, groups } in found {
             let seen = CallValues { matched: Some(&groups), ..*seen };
             let tags: Vec<String> = self.tags.iter().filter_map(|tag| tag.fill(&seen, subjects)).collect();
-            let uri = self.uri.as_ref().and_then(|uri| uri.fill(&seen, subjects));
+            let uri = self.uri.as_ref().and_then(|uri| uri.fill_all(&seen, subjects).texts.pop());
             let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
                 self.mark(resource, tags);
@@ -154,7 +179,12 @@ impl Condition {
             };
             pattern.captures_iter(text).take(MATCHES_MAX).map(of).collect()
         };
-        self.matches.iter().flat_map(groups).map(|groups| PatternMatch { resource, groups }).collect()
+        self.matches
+            .iter()
+            .filter(|pattern| pattern.0.is_match(text))
+            .flat_map(groups)
+            .map(|groups| PatternMatch { resource, groups })
+            .collect()
     }
 
     fn mark(&self, resource: &mut v1::Resource, tags: Vec<String>) {
@@ -175,11 +205,21 @@ impl Condition {
 }
 
 impl CallClassification {
+    /// Changes the resource with a URI, which is added if it is missing.
+    pub(crate) fn update(&mut self, uri: &str, change: impl FnOnce(&mut v1::Resource)) {
+        let index = self.resource_index(Some(uri.to_owned()), None);
+        self.resources.get_mut(index).map(change);
+    }
+
     /// Returns the index of the resource with `uri`, which is added if it is missing. Without a URI it returns `at`, or else the first
     /// resource.
     fn resource_index(&mut self, uri: Option<String>, at: Option<usize>) -> usize {
+        for (index, resource) in self.resources.iter().enumerate().skip(self.indexed) {
+            self.by_uri.entry(resource.uri.clone()).or_insert(index);
+        }
+        self.indexed = self.resources.len();
         let known = match &uri {
-            Some(uri) => self.resources.iter().position(|it| it.uri == *uri),
+            Some(uri) => self.by_uri.get(uri).copied(),
             None => at.or((!self.resources.is_empty()).then_some(0)),
         };
         known.unwrap_or_else(|| {

@@ -4,10 +4,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{path, pseudonym::Pseudonyms};
+use crate::{pseudonym::Pseudonyms, workspace::Workspace};
 
 /// Longest value that enters an event, in bytes: what is longer is content, not a name.
 const VALUE_BYTES_MAX: usize = 256;
+
+/// The most texts that lists in one template expand to.
+const EXPANSIONS_MAX: usize = 100_000;
 
 /// An invalid JSON path or template.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub(crate) struct CallValues<'a> {
     pub(crate) result: Option<&'a Value>,
     pub(crate) known: Option<&'a Value>,
     pub(crate) matched: Option<&'a Value>,
+    /// What paths are resolved against.
+    pub(crate) workspace: &'a Workspace,
 }
 
 /// A JSON path, such as `result.payment_history.amount`.
@@ -70,6 +75,18 @@ impl TryFrom<String> for JsonPath {
     }
 }
 
+impl std::fmt::Display for JsonPath {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(match self.root {
+            PathRoot::Arguments => "arguments",
+            PathRoot::Result => "result",
+            PathRoot::Known => "known",
+            PathRoot::Match => "match",
+        })?;
+        self.steps.iter().try_for_each(|step| write!(out, ".{step}"))
+    }
+}
+
 impl JsonPath {
     /// Returns the same place of another root.
     pub(crate) fn with_root(&self, root: PathRoot) -> Self {
@@ -91,24 +108,35 @@ impl JsonPath {
         found
     }
 
-    /// Returns the single text, number or flag at the place, if it is short enough to be a name.
-    pub(crate) fn text(&self, seen: &CallValues<'_>) -> Option<String> {
-        self.single(seen).filter(|text| is_name(text))
+    /// Returns the values at the place, with the elements of lists in place of the lists. Null counts as missing.
+    pub(crate) fn elements<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a Value> {
+        let values = self.values(seen).into_iter().filter(|value| !value.is_null());
+        values.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)).collect()
     }
 
-    /// Returns the single path at the place in its one spelling: of a long one the end, which tells most.
-    fn path(&self, seen: &CallValues<'_>) -> Option<String> {
-        let path = path::normalize(&self.single(seen).filter(|path| !path.is_empty())?);
-        let begins = (path.len().saturating_sub(VALUE_BYTES_MAX)..path.len()).find(|at| path.is_char_boundary(*at))?;
-        path.get(begins..).filter(|path| is_name(path)).map(str::to_owned)
+    /// Returns whether the call has no value at the place. An empty list is a value.
+    pub(crate) fn is_missing(&self, seen: &CallValues<'_>) -> bool {
+        self.values(seen).iter().all(|value| value.is_null() || value.as_str() == Some(""))
     }
 
-    fn single(&self, seen: &CallValues<'_>) -> Option<String> {
-        match self.values(seen).as_slice() {
-            [Value::String(text)] => Some(text.clone()),
-            [value @ (Value::Number(_) | Value::Bool(_))] => Some(value.to_string()),
-            _ => None,
-        }
+    /// Returns whether the place is in the elements of a list that has none.
+    pub(crate) fn is_in_empty_list(&self, seen: &CallValues<'_>) -> bool {
+        let parent = |depth| Self { root: self.root, steps: self.steps.split_at(depth).0.to_vec() };
+        (1..self.steps.len()).any(|depth| parent(depth).values(seen).iter().any(|value| value.as_array().is_some_and(Vec::is_empty)))
+    }
+
+    /// Returns whether a member on the way has a twin that differs only in case. Some tools would read the other.
+    pub(crate) fn is_ambiguous(&self, seen: &CallValues<'_>) -> bool {
+        self.steps.iter().enumerate().any(|(depth, step)| {
+            let parent = Self { root: self.root, steps: self.steps.split_at(depth).0.to_vec() };
+            let mut objects = parent.elements(seen).into_iter().filter_map(Value::as_object);
+            objects.any(|members| members.keys().any(|name| name != step && name.eq_ignore_ascii_case(step)))
+        })
+    }
+
+    /// Returns the texts, numbers and flags at the place that are short enough to be names.
+    pub(crate) fn names(&self, seen: &CallValues<'_>) -> Vec<String> {
+        self.elements(seen).into_iter().filter_map(scalar).filter(|text| is_name(text)).collect()
     }
 
     /// Returns every text at the place, also inside of structures.
@@ -126,6 +154,20 @@ impl JsonPath {
         }
         texts
     }
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// Returns a file's one name: of a long one the end, which tells most.
+fn path_name(path: &str, workspace: &Workspace) -> String {
+    let name = workspace.spell(path).replace(char::is_control, "?");
+    name.split_at(name.ceil_char_boundary(name.len().saturating_sub(VALUE_BYTES_MAX))).1.to_owned()
 }
 
 fn is_name(text: &str) -> bool {
@@ -161,6 +203,13 @@ enum TemplatePart {
     Value(JsonPath),
     Subject(JsonPath),
     Path(JsonPath),
+}
+
+/// The texts of a template.
+pub(crate) struct Expansion<'t> {
+    pub(crate) texts: Vec<String>,
+    /// The first place whose value cannot be a name, or is ambiguous.
+    pub(crate) unreadable: Option<&'t JsonPath>,
 }
 
 /// Maps the users named in a call to subjects.
@@ -199,15 +248,57 @@ impl TryFrom<String> for Template {
 }
 
 impl Template {
-    /// Returns the text; none when a place of it has no value.
+    /// Returns the text; none unless every place of it has one readable value.
     pub(crate) fn fill(&self, seen: &CallValues<'_>, subjects: SubjectMapper<'_>) -> Option<String> {
-        let piece = |piece: &TemplatePart| match piece {
-            TemplatePart::Text(text) => Some(text.clone()),
-            TemplatePart::Value(place) => place.text(seen),
-            TemplatePart::Subject(place) => place.text(seen).map(|user| subjects.subject(&user)),
-            TemplatePart::Path(place) => place.path(seen),
-        };
-        self.pieces.iter().map(piece).collect()
+        let Expansion { mut texts, unreadable } = self.fill_all(seen, subjects);
+        texts.pop().filter(|_| texts.is_empty() && unreadable.is_none())
+    }
+
+    /// Returns one text for each element of the lists that it names; none if a place has no value. Lists of one length are read side by
+    /// side. A value that cannot be a name becomes `?`.
+    pub(crate) fn fill_all(&self, seen: &CallValues<'_>, subjects: SubjectMapper<'_>) -> Expansion<'_> {
+        let (mut texts, mut unreadable) = (vec![String::new()], None);
+        for piece in &self.pieces {
+            let place = match piece {
+                TemplatePart::Text(text) => {
+                    texts.iter_mut().for_each(|so_far| so_far.push_str(text));
+                    continue;
+                }
+                TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => place,
+            };
+            let read = |value: &Value| match piece {
+                TemplatePart::Path(_) => value.as_str().map(|path| path_name(path, seen.workspace)),
+                TemplatePart::Subject(_) => scalar(value).filter(|user| is_name(user)).map(|user| subjects.subject(&user)),
+                TemplatePart::Value(_) | TemplatePart::Text(_) => scalar(value).filter(|text| is_name(text)),
+            };
+            let elements = if place.is_missing(seen) { Vec::new() } else { place.elements(seen) };
+            let is_too_many = texts.len() != elements.len() && texts.len().saturating_mul(elements.len()) > EXPANSIONS_MAX;
+            let values: Vec<_> = if is_too_many { vec![None] } else { elements.into_iter().map(read).collect() };
+            if values.contains(&None) || place.is_ambiguous(seen) {
+                unreadable = unreadable.or(Some(place));
+            }
+            let join = |text: &String, value: &Option<String>| format!("{text}{}", value.as_deref().unwrap_or("?"));
+            texts = match texts.len() == values.len() {
+                true => texts.iter().zip(&values).map(|(text, value)| join(text, value)).collect(),
+                false => texts.iter().flat_map(|text| values.iter().map(move |value| join(text, value))).collect(),
+            };
+        }
+        Expansion { texts, unreadable }
+    }
+
+    /// Returns the places in the call's arguments.
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = &JsonPath> {
+        self.pieces.iter().filter_map(|piece| match piece {
+            TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => {
+                Some(place).filter(|it| it.root == PathRoot::Arguments)
+            }
+            TemplatePart::Text(_) => None,
+        })
+    }
+
+    /// Returns the text with `?` for every value.
+    pub(crate) fn without_values(&self) -> String {
+        self.pieces.iter().map(|piece| if let TemplatePart::Text(text) = piece { text } else { "?" }).collect()
     }
 
     /// Tells whether the text can be made before there is a result.

@@ -29,20 +29,24 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
+mod amount;
 mod classifier;
 mod condition;
+mod effects;
 mod enums;
 mod json_path;
 mod map;
 mod name;
-mod path;
+mod program;
 mod pseudonym;
 mod renamed;
 mod shell;
 mod spec;
+mod workspace;
 
-pub use classifier::{Call, CallClassifier, CallEffects, CallIntent};
+pub use classifier::{Call, CallClassifier, CallEffects, CallIntent, UNREADABLE, UnreadableValue};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use pseudonym::Pseudonyms;
 pub use renamed::*;
+pub use workspace::Workspace;

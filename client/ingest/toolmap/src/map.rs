@@ -5,9 +5,11 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::Deserialize;
 
-use crate::{condition::Condition, name, spec::ToolSpec};
+use crate::{condition::Condition, name, program::ProgramTable, spec::ToolSpec};
 
-/// Conditions that hold for every shell and every file.
+/// What shell commands do.
+const PROGRAMS: &str = include_str!("../../../rules/tools/programs.toml");
+/// Conditions that hold for every file.
 const CONDITIONS: &str = include_str!("../../../rules/tools/conditions.toml");
 /// Tools of MCP servers that many people run.
 const SERVERS: &str = include_str!("../../../rules/tools/servers.toml");
@@ -33,6 +35,8 @@ pub struct ToolMap {
     /// What calls of any tool mean, by the names of the conditions.
     #[serde(default)]
     pub(crate) when: BTreeMap<String, Condition>,
+    #[serde(default)]
+    pub(crate) program: ProgramTable,
 }
 
 /// The tools of one server.
@@ -64,13 +68,20 @@ impl ToolMap {
     #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
         let (_, own) = SHIPPED.iter().find(|(known, _)| *known == name)?;
-        [CONDITIONS, SERVERS, own].into_iter().map(str::parse).try_fold(Self::default(), |map, part| Some(map.with(part.ok()?)))
+        [PROGRAMS, CONDITIONS, SERVERS, own].into_iter().map(str::parse).try_fold(Self::default(), |map, part| Some(map.with(part.ok()?)))
     }
 
-    /// Adds another map: what it says of a tool or under the name of a condition takes the place of what this one says.
+    /// Adds another map: what it says of a tool or under the name of a condition takes the place of what this one says, and
+    /// what it says of a program is added.
     #[must_use]
     pub fn with(mut self, later: Self) -> Self {
-        self.tool.extend(later.tool);
+        for (tool, spec) in later.tool {
+            match name::without_server(&tool) {
+                Some((server, tool)) => self.server.entry(name::normalize(server)).or_default().tool.insert(tool.to_owned(), spec),
+                None => self.tool.insert(tool, spec),
+            };
+        }
+        self.program.extend(later.program);
         for (server, tools) in later.server {
             self.server.entry(name::normalize(&server)).or_default().tool.extend(tools.tool);
         }
@@ -82,6 +93,6 @@ impl ToolMap {
     pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
         let (of, named) = name::split(server, tool);
         let own = self.server.get(&name::normalize(of)).and_then(|it| it.tool.get(named));
-        own.or_else(|| self.tool.get(name::without_server(tool).map_or(tool, |(_, tool)| tool)))
+        own.or_else(|| self.tool.get(tool)).or_else(|| self.tool.get(named))
     }
 }

@@ -1,15 +1,18 @@
-//! Extracts and normalizes the commands in a shell line, so that a pattern matches a command however it is written.
+//! Splits shell lines into commands, and normalizes them for the conditions of a map that match `commands`.
 //!
 //! This is not a shell: commands that are only assembled at run time are not found. Any input, valid or not, is parsed in linear time.
 
 mod line;
+mod windows;
 
 use std::collections::VecDeque;
 
+use serde::Deserialize;
 use serde_json::Value;
 
-use self::line::{LineParser, ShellCommand};
-use crate::path;
+use self::line::LineParser;
+pub(crate) use self::line::ShellCommand;
+use crate::workspace::Workspace;
 
 /// Stands for a blank inside a word: `\s` matches it, a plain blank does not.
 const BLANK_WITHIN: char = '\u{a0}';
@@ -35,6 +38,26 @@ const RUNNING_OPTIONS: [&str; 5] = ["--exec", "-exec", "-execdir", "-ok", "-okdi
 /// Words of the shell itself in front of a command.
 const BEFORE_COMMANDS: [&str; 9] = ["!", "do", "elif", "else", "if", "then", "until", "while", "{"];
 
+/// The language of a shell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Dialect {
+    #[default]
+    Posix,
+    PowerShell,
+    Cmd,
+    /// PowerShell if the working directory is on a Windows drive, and POSIX otherwise.
+    Native,
+}
+
+/// Returns the commands of a line, and whether it could follow all nesting.
+pub(crate) fn parse(line: &str, dialect: Dialect) -> (Vec<ShellCommand>, bool) {
+    match dialect {
+        Dialect::Posix | Dialect::Native => LineParser::read(line),
+        Dialect::PowerShell | Dialect::Cmd => (windows::read(line, dialect), true),
+    }
+}
+
 /// Returns the commands of what a tool hands to a shell: a line, or the words of one command.
 ///
 /// A command is its program name and arguments, separated by single spaces, unquoted and with normalized paths. After `sudo` and similar
@@ -58,7 +81,7 @@ pub(crate) fn commands(given: &Value) -> Vec<String> {
     while let Some(line) = spelling.lines.pop_front() {
         let Some(left) = budget.checked_sub(line.len()) else { break };
         budget = left;
-        spelling.add(&LineParser::read(&line));
+        spelling.add(&LineParser::read(&line).0);
     }
     spelling.commands
 }
@@ -120,7 +143,7 @@ fn start_positions(words: &[String]) -> Vec<usize> {
     found
 }
 
-fn is_assignment(word: &str) -> bool {
+pub(crate) fn is_assignment(word: &str) -> bool {
     word.split_once('=').is_some_and(|(name, _)| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_'))
 }
 
@@ -157,8 +180,8 @@ fn normalize_word(word: &str) -> String {
     let is_path = !value.contains("://") && (value.contains('/') || value.starts_with(['~', '.', '$']));
     match option {
         _ if !is_path => word.to_owned(),
-        Some(option) => format!("{option}={}", path::normalize(value)),
-        None => path::normalize(value),
+        Some(option) => format!("{option}={}", Workspace::default().spell(value)),
+        None => Workspace::default().spell(value),
     }
 }
 

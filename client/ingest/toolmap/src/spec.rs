@@ -10,6 +10,7 @@ use crate::{
     condition::Condition,
     enums,
     json_path::{JsonPath, PathRoot, Template},
+    shell::Dialect,
 };
 
 /// The description of one tool.
@@ -24,6 +25,14 @@ pub(crate) struct ToolSpec {
     pub(crate) egress: v1::Egress,
     /// What a shell is given: a line, or the words of a command.
     pub(crate) shell: Option<JsonPath>,
+    /// The language of that shell.
+    #[serde(default)]
+    pub(crate) dialect: Dialect,
+    /// The directory in which the call runs, if an argument names another than the session's.
+    pub(crate) directory: Option<JsonPath>,
+    /// Patterns of the files whose content it shows.
+    #[serde(default)]
+    pub(crate) shows: Vec<JsonPath>,
     #[serde(default)]
     pub(crate) resource: Vec<ToolResource>,
     /// The list whose length is how many records came back; one for each resource without it.
@@ -55,6 +64,9 @@ pub(crate) struct ToolResource {
     pub(crate) region: String,
     #[serde(default)]
     pub(crate) tags: Vec<Template>,
+    /// Whether the call may leave out the values in `uri`.
+    #[serde(default)]
+    pub(crate) optional: bool,
     /// The user whose it is.
     pub(crate) owner: Option<JsonPath>,
     /// Where a result shows the whole of it: what `known` is for later calls of the trace.

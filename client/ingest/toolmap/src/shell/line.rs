@@ -7,16 +7,24 @@ const ENDS: [&str; 4] = ["}", "done", "esac", "fi"];
 
 /// One command, without its quotes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ShellCommand {
-    pub(super) words: Vec<String>,
+pub(crate) struct ShellCommand {
+    pub(crate) words: Vec<String>,
     /// The files that it reads (`<`) and writes (`>`).
-    pub(super) redirections: Vec<(char, String)>,
+    pub(crate) redirections: Vec<(char, String)>,
     /// What it is given to read in the line itself.
-    pub(super) texts: Vec<String>,
+    pub(crate) texts: Vec<String>,
     /// It reads what the command before it writes.
     pub(super) is_piped: bool,
     /// Here-documents that it reads, by their places.
     pub(super) documents: Vec<usize>,
+    /// The index of the command that writes into its pipe.
+    pub(crate) upstream: Option<usize>,
+    /// Commands run in the order of their positions.
+    pub(crate) position: usize,
+    /// The subshells that it runs in, the outermost first.
+    pub(crate) subshells: Vec<usize>,
+    /// It is arithmetic, the elements of an array, or an expression of PowerShell.
+    pub(crate) is_data: bool,
 }
 
 /// A here-document, whose text starts on the line after its operator.
@@ -38,18 +46,25 @@ pub(super) struct LineParser<'a> {
     documents: Vec<HereDocument>,
     /// Here-documents whose text was read.
     documents_read: usize,
+    /// The positions of the brackets that are open, and whether each holds data.
+    subshells: Vec<(usize, bool)>,
+    /// Something was nested too deeply to be read as it would run.
+    is_too_deep: bool,
 }
 
 impl<'a> LineParser<'a> {
-    /// Returns the commands of a line, those inside of others first.
-    pub(super) fn read(text: &'a str) -> Vec<ShellCommand> {
+    /// Returns the commands of a line, those inside of others first, and whether it could follow all nesting.
+    pub(super) fn read(text: &'a str) -> (Vec<ShellCommand>, bool) {
         let mut line = Self::new(text, 0);
         line.list(false);
-        line.finish()
+        let is_complete = !line.is_too_deep;
+        let mut commands = line.finish();
+        commands.iter_mut().enumerate().for_each(|(index, command)| command.upstream = index.checked_sub(1).filter(|_| command.is_piped));
+        (commands, is_complete)
     }
 
     fn new(text: &'a str, depth: usize) -> Self {
-        Self { text, at: 0, depth, found: Vec::new(), documents: Vec::new(), documents_read: 0 }
+        Self { text, at: 0, depth, found: Vec::new(), documents: Vec::new(), documents_read: 0, subshells: Vec::new(), is_too_deep: false }
     }
 
     fn finish(mut self) -> Vec<ShellCommand> {
@@ -84,6 +99,7 @@ impl<'a> LineParser<'a> {
     /// Reads commands up to the end, or up to the bracket that closes a substitution.
     fn list(&mut self, is_substitution: bool) {
         let (mut commands, mut command, mut open) = (Vec::new(), ShellCommand::default(), 0_usize);
+        let outer = self.subshells.len();
         while let Some(it) = self.peek() {
             match it {
                 ' ' | '\t' | '\r' => drop(self.bump()),
@@ -95,12 +111,19 @@ impl<'a> LineParser<'a> {
                 '\n' | ';' | '&' | '|' | '(' | ')' => {
                     self.bump();
                     let is_pipe = it == '|' && !self.eat("|");
+                    self.place(&mut command);
                     end(&mut commands, &mut command, is_pipe);
                     match it {
                         '\n' => self.read_documents(),
-                        '(' => open += 1,
+                        '(' => {
+                            open += 1;
+                            self.open_subshell();
+                        }
                         ')' if is_substitution && open == 0 => break,
-                        ')' => open = open.saturating_sub(1),
+                        ')' => {
+                            open = open.saturating_sub(1);
+                            self.subshells.truncate(outer + open);
+                        }
                         // `&&`, and `|&`, which is a pipe, too.
                         _ => drop(self.eat("&")),
                     }
@@ -111,8 +134,23 @@ impl<'a> LineParser<'a> {
                 }
             }
         }
+        self.place(&mut command);
         end(&mut commands, &mut command, false);
+        self.subshells.truncate(outer);
         self.found.append(&mut commands);
+    }
+
+    /// Notes the bracket that was just read.
+    fn open_subshell(&mut self) {
+        let holds_data = self.text.get(..self.at).is_some_and(|before| before.ends_with("((") || before.ends_with("=("));
+        self.is_too_deep |= self.subshells.len() >= DEPTH_MAX;
+        self.subshells.extend((self.subshells.len() < DEPTH_MAX).then_some((self.at, holds_data)));
+    }
+
+    /// Gives a command that ends here its position and its subshells.
+    fn place(&self, command: &mut ShellCommand) {
+        (command.position, command.is_data) = (self.at, self.subshells.last().is_some_and(|(_, holds_data)| *holds_data));
+        command.subshells = self.subshells.iter().map(|(position, _)| *position).collect();
     }
 
     fn opens_process(&self) -> bool {
@@ -198,6 +236,10 @@ impl<'a> LineParser<'a> {
             let inside = self.rest().split('}').next().unwrap_or_default();
             self.at += inside.len();
             self.eat("}");
+            // A default may hold a substitution.
+            if inside.contains("$(") || inside.contains('`') {
+                self.read_inside(inside, |line| line.quoted(&mut String::new(), None));
+            }
             let is_name = inside.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
             word.push_str(&if is_name { inside.to_owned() } else { format!("{{{inside}}}") });
         }
@@ -207,8 +249,12 @@ impl<'a> LineParser<'a> {
     fn substitution(&mut self, word: &mut String) {
         let from = self.at;
         self.bump();
+        let outer = self.subshells.len();
         self.depth += 1;
+        self.open_subshell();
+        self.is_too_deep |= self.depth == DEPTH_MAX;
         self.list(true);
+        self.subshells.truncate(outer);
         self.depth -= 1;
         word.push_str(self.text.get(from..self.at).unwrap_or_default());
     }
@@ -232,7 +278,13 @@ impl<'a> LineParser<'a> {
         if self.depth < DEPTH_MAX {
             let mut line = LineParser::new(text, self.depth + 1);
             read(&mut line);
-            self.found.append(&mut line.finish());
+            self.is_too_deep |= line.is_too_deep || self.depth + 1 == DEPTH_MAX;
+            for mut command in line.finish() {
+                let is_data = command.is_data;
+                self.place(&mut command);
+                command.subshells.push(self.at);
+                self.found.push(ShellCommand { is_data, ..command });
+            }
         }
     }
 

@@ -1,0 +1,372 @@
+//! Finds what a shell line does, program by program, and follows its directory, its variables and the files that it writes.
+//!
+//! Invariants: what cannot be read is reported as not understood, and the time is linear in the length of the line.
+
+mod code;
+mod files;
+mod network;
+mod report;
+mod variables;
+
+use std::{collections::HashMap, sync::LazyLock};
+
+use regex::bytes::Regex;
+use serde_json::Value;
+
+pub(crate) use self::report::LineEffects;
+use self::variables::Variables;
+use crate::{
+    program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
+    shell::{self, Dialect, ShellCommand},
+    workspace::{FilePath, Location, Workspace},
+};
+
+/// How many times its length a line may cost, because of the lines in it and the values of its variables.
+const BUDGET_FACTOR: usize = 24;
+const BUDGET_BYTES_MIN: usize = 64 << 10;
+/// How deep commands may be nested in wrappers and shells.
+const DEPTH_MAX: usize = 16;
+/// A program that is not in the table may run one that is among this many operands.
+const WRAPPER_REACH: usize = 12;
+/// The most operands that name the target of a command.
+const TARGET_WORDS_MAX: usize = 8;
+const KEYWORDS: [&str; 10] = ["!", "do", "elif", "else", "if", "then", "until", "while", "{", "call"];
+
+static PRODUCTION: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)").ok());
+static UNKNOWN_PROGRAM: LazyLock<ProgramSpec> = LazyLock::new(ProgramSpec::default);
+
+/// Returns the effects of what a tool hands to a shell: a line, or the words of one command.
+pub(crate) fn read(given: &Value, dialect: Dialect, programs: &ProgramTable, workspace: &Workspace, effects: &mut LineEffects) {
+    let words: Option<Vec<_>> = given.as_array().and_then(|words| words.iter().map(|word| word.as_str().map(str::to_owned)).collect());
+    let bytes = given.as_str().map_or(0, str::len) + words.iter().flatten().map(|word| word.len() + 1).sum::<usize>();
+    let budget = bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN);
+    let (variables, written) = (Variables::default(), HashMap::new());
+    let mut walker = Walker { programs, effects, workspace: workspace.clone(), dialect, variables, written, budget, depth: 0 };
+    match (given, words) {
+        (Value::String(line), _) => walker.line(line, dialect),
+        (_, Some(words)) => drop(walker.run(&words, &Context::default())),
+        (Value::Null, None) => {}
+        (_, None) => walker.not_understood("a command that is not text"),
+    }
+}
+
+/// What a command writes to a pipe or a file.
+#[derive(Clone, Debug, Default)]
+enum Stream {
+    /// There is no pipe.
+    #[default]
+    Terminal,
+    Text(std::rc::Rc<str>),
+    /// The names of files.
+    Paths(std::rc::Rc<[FilePath]>),
+    /// A file that existed before the line, like any script of the project.
+    ExistingFile,
+    /// It comes from the network, or was decoded.
+    Download,
+    Unknown,
+}
+
+/// What surrounds a command.
+#[derive(Clone, Debug, Default)]
+struct Context<'c> {
+    input: Stream,
+    /// The words of the command that reads its output.
+    downstream: Option<&'c [String]>,
+    is_redirected: bool,
+    /// A variable that is set for it names production.
+    is_production: bool,
+}
+
+/// A command of a program.
+struct Command<'c> {
+    name: String,
+    spec: &'c ProgramSpec,
+    /// Without the program.
+    words: &'c [String],
+    invocation: Invocation<'c>,
+    context: &'c Context<'c>,
+    is_production: bool,
+}
+
+struct Walker<'a> {
+    programs: &'a ProgramTable,
+    effects: &'a mut LineEffects,
+    workspace: Workspace,
+    dialect: Dialect,
+    variables: Variables,
+    /// The files that the line has written so far.
+    written: HashMap<FilePath, Stream>,
+    budget: usize,
+    depth: usize,
+}
+
+impl Walker<'_> {
+    /// Takes from the budget, or reports that the rest is not read.
+    fn spend(&mut self, bytes: usize) -> bool {
+        let left = self.budget.checked_sub(bytes).filter(|_| self.depth < DEPTH_MAX);
+        self.budget = left.unwrap_or(self.budget);
+        if left.is_none() {
+            self.not_understood("too deeply nested");
+        }
+        left.is_some()
+    }
+
+    fn not_understood(&mut self, why: &str) {
+        self.effects.add(Effect::NotUnderstood, format!("command:not-understood/{}", why.replace(' ', "-")), false);
+    }
+
+    /// Reads a line in a shell of its own, which has no effect on the directory of this one.
+    fn subshell(&mut self, text: &str, dialect: Dialect) {
+        let cwd = self.workspace.cwd.clone();
+        self.line(text, dialect);
+        self.workspace.cwd = cwd;
+    }
+
+    fn line(&mut self, text: &str, dialect: Dialect) {
+        if !self.spend(text.len()) {
+            return;
+        }
+        let (commands, is_complete) = shell::parse(text, dialect);
+        if !is_complete {
+            self.not_understood("too deeply nested");
+        }
+        // Some agents run PowerShell through a tool that they call Bash.
+        let is_cmdlet = |word: &String| {
+            word.contains('-') && self.programs.find(&program_name(word)).is_some_and(|spec| spec.single_dash && spec.kind.is_some())
+        };
+        if dialect == Dialect::Posix && commands.iter().any(|command| command.words.first().is_some_and(is_cmdlet)) {
+            self.subshell(text, Dialect::PowerShell);
+        }
+        let outer_dialect = std::mem::replace(&mut self.dialect, dialect);
+        self.depth += 1;
+        let mut order: Vec<_> = commands.iter().enumerate().collect();
+        order.sort_by_key(|(_, command)| command.position);
+        let downstream: HashMap<_, _> = commands.iter().filter_map(|command| Some((command.upstream?, command.words.as_slice()))).collect();
+        // Each subshell that is open, with the directory in which it began.
+        let (mut outputs, mut subshells) = (HashMap::new(), Vec::<(usize, FilePath)>::new());
+        for (index, command) in order {
+            let common = subshells.iter().zip(&command.subshells).take_while(|((open, _), id)| open == *id).count();
+            if let Some((_, cwd)) = subshells.drain(common..).next() {
+                self.workspace.cwd = cwd;
+            }
+            subshells.extend(command.subshells.iter().skip(common).map(|id| (*id, self.workspace.cwd.clone())));
+            let input = command.upstream.map(|upstream| outputs.remove(&upstream).unwrap_or(Stream::Unknown)).unwrap_or_default();
+            let output = self.command(command, input, downstream.get(&index).copied());
+            outputs.extend(downstream.contains_key(&index).then_some((index, output)));
+        }
+        if let Some((_, cwd)) = subshells.into_iter().next() {
+            self.workspace.cwd = cwd;
+        }
+        (self.depth, self.dialect) = (self.depth - 1, outer_dialect);
+    }
+
+    fn command(&mut self, command: &ShellCommand, mut input: Stream, downstream: Option<&[String]>) -> Stream {
+        let mut outputs = Vec::new();
+        for (way, word) in &command.redirections {
+            for path in self.expand(word).iter().map(|word| self.workspace.resolve(word)).collect::<Vec<_>>() {
+                if *way == '<' {
+                    input = self.read_file(path);
+                } else {
+                    outputs.push(path);
+                }
+            }
+        }
+        if !command.texts.is_empty() {
+            input = Stream::Text(command.texts.join("\n").into());
+        }
+        let is_redirected = outputs.iter().any(|path| path.name() != "null");
+        let words = match command.words.as_slice() {
+            [keyword, _, rest @ ..] if keyword == "function" => rest,
+            words => words,
+        };
+        let keywords = words.iter().take_while(|word| KEYWORDS.contains(&word.as_str())).count();
+        let output = match words.split_at(keywords).1 {
+            [keyword, name, _, values @ ..] if keyword == "for" || keyword == "select" => self.assign(name, values),
+            [keyword, assignments @ ..]
+                if ["declare", "export", "local", "readonly", "typeset"].contains(&keyword.as_str())
+                    && assignments.iter().any(|it| !it.starts_with('-')) =>
+            {
+                self.assign_all(assignments);
+                Stream::Unknown
+            }
+            [keyword, ..] if keyword == "case" || keyword == "[[" => Stream::Unknown,
+            // The rest of a test, after `&&` or `||`.
+            [.., last] if last == "]]" => Stream::Unknown,
+            words if command.is_data => self.expression(words),
+            words => {
+                let (assignments, words) = words.split_at(words.iter().take_while(|word| shell::is_assignment(word)).count());
+                self.assign_all(assignments);
+                let words: Vec<_> = words.iter().flat_map(|word| self.expand(word)).collect();
+                let is_production = self.variables.names_production;
+                self.run(&words, &Context { input, downstream, is_redirected, is_production })
+            }
+        };
+        for path in outputs {
+            self.write_file(path, output.clone());
+        }
+        output
+    }
+
+    /// Runs a program with its arguments, and returns what it prints.
+    fn run(&mut self, words: &[String], context: &Context<'_>) -> Stream {
+        let Some((program, words)) = words.split_first() else { return Stream::Terminal };
+        if !self.spend(program.len() + words.iter().map(|word| word.len() + 1).sum::<usize>()) {
+            return Stream::Unknown;
+        }
+        self.depth += 1;
+        let output = if self.run_indirect(program, words) { Stream::Unknown } else { self.run_program(program, words, context) };
+        self.depth -= 1;
+        output
+    }
+
+    fn run_program(&mut self, program: &str, words: &[String], context: &Context<'_>) -> Stream {
+        let name = program_name(program);
+        let known = self.programs.find(&name);
+        let spec = known.unwrap_or(&UNKNOWN_PROGRAM);
+        let is_production = spec.remote && (context.is_production || words.iter().any(|word| names_production(word)));
+        let command = Command { name, spec, words, invocation: Invocation::parse(spec, words, self.dialect), context, is_production };
+        // A program with a kind may pass `--help` on to another, or take it for a file.
+        if matches!(spec.kind, None | Some(ProgramKind::Names)) && known.is_some() && command.invocation.is_rehearsal() {
+            return Stream::Unknown;
+        }
+        let effects: Vec<_> = spec.effects(&command.invocation).collect();
+        match effects.first().copied() {
+            Some(Effect::Harmless) => {
+                self.effects.has_other_commands = true;
+                return Stream::Unknown;
+            }
+            Some(Effect::Read) => self.effects.add(Effect::Read, self.scope(&command, Effect::Read), is_production),
+            Some(Effect::Run) => {}
+            None if matches!(spec.kind, Some(ProgramKind::Sql | ProgramKind::Wrapper | ProgramKind::ChangeDirectory)) => {}
+            None | Some(Effect::RunRemote) => self.effects.add(Effect::Harmless, self.scope(&command, Effect::Harmless), is_production),
+            Some(effect) => self.effects.add(effect, self.scope(&command, effect), is_production),
+        }
+        if effects.contains(&Effect::RunRemote) {
+            let local = std::mem::replace(&mut self.workspace, Workspace::remote());
+            self.run_operand(&command);
+            self.workspace = local;
+        } else if known.is_none() || effects.contains(&Effect::Run) {
+            if let Some(output) = self.run_operand(&command) {
+                return output;
+            }
+            self.effects.add(Effect::Harmless, self.scope(&command, Effect::Harmless), is_production);
+        }
+        self.run_kind(&command)
+    }
+
+    fn run_kind(&mut self, command: &Command<'_>) -> Stream {
+        match command.spec.kind.unwrap_or(ProgramKind::Reads) {
+            ProgramKind::Reads => self.read_operands(command, 0),
+            ProgramKind::Search => self.search(command),
+            ProgramKind::Names => self.list(command),
+            ProgramKind::Print => self.print(command),
+            ProgramKind::Environment => self.environment(command),
+            ProgramKind::ChangeDirectory => self.change_directory(command),
+            ProgramKind::Remove => self.remove_operands(command),
+            ProgramKind::Move | ProgramKind::Copy => self.copy(command),
+            ProgramKind::Write => self.write_operands(command),
+            ProgramKind::Find => self.find(command),
+            ProgramKind::Wrapper => self.wrap(command),
+            ProgramKind::Xargs => self.xargs(command),
+            ProgramKind::Eval => self.eval(command),
+            ProgramKind::Ssh => self.ssh(command),
+            ProgramKind::Shell => self.shell(command),
+            ProgramKind::PowerShell | ProgramKind::Cmd => self.windows_shell(command),
+            ProgramKind::Interpreter => self.interpret(command),
+            ProgramKind::Sql => self.sql(command),
+            ProgramKind::Download => self.download(command),
+            ProgramKind::Decode => {
+                self.read_operands(command, 0);
+                Stream::Download
+            }
+        }
+    }
+
+    /// Runs the first operand that names a known program and has arguments, or that is a line which begins with one.
+    fn run_operand(&mut self, command: &Command<'_>) -> Option<Stream> {
+        let context = Context { is_production: command.is_production || command.context.is_production, ..command.context.clone() };
+        let is_known = |word: &str| {
+            let spec = self.programs.find(&program_name(word)).filter(|_| !word.contains(char::is_whitespace));
+            spec.is_some_and(|spec| match spec.kind {
+                None | Some(ProgramKind::Names) => spec.does.keys().any(|effect| *effect != Effect::Read),
+                // Many programs have subcommands of these names.
+                Some(
+                    ProgramKind::Print | ProgramKind::Environment | ProgramKind::Write | ProgramKind::Eval | ProgramKind::ChangeDirectory,
+                ) => false,
+                Some(_) => true,
+            })
+        };
+        let operands = command.invocation.operands.iter().take(WRAPPER_REACH);
+        let rest = operands
+            .filter(|operand| is_known(operand.text))
+            .find_map(|operand| command.words.get(operand.position..).filter(|rest| rest.len() > 1));
+        if let Some(rest) = rest {
+            return Some(self.run(rest, &context));
+        }
+        let after_option = |pair: &&[String]| matches!(pair, [option, line] if ["-c", "--command", "--run", "--"].contains(&option.as_str()) && line.split_once(' ').is_some_and(|(first, _)| is_known(first)));
+        let line = command.words.windows(2).find(after_option)?.last()?;
+        self.subshell(line, self.dialect);
+        Some(Stream::Unknown)
+    }
+
+    /// Returns the words of the command that a wrapper runs.
+    fn wrapped<'c>(command: &Command<'c>) -> &'c [String] {
+        let first = command.invocation.operands.iter().filter(|operand| !shell::is_assignment(operand.text)).nth(command.spec.skip);
+        first.and_then(|first| command.words.get(first.position..)).unwrap_or_default()
+    }
+
+    fn wrap(&mut self, command: &Command<'_>) -> Stream {
+        let words = Self::wrapped(command);
+        let own = command.words.split_at(command.words.len() - words.len()).0;
+        let options = Invocation::parse(command.spec, own, self.dialect);
+        self.assign_all(own);
+        for line in options.values(&command.spec.code) {
+            self.subshell(line, Dialect::Posix);
+        }
+        let cwd = self.workspace.cwd.clone();
+        if let Some(directory) = options.values(&command.spec.target).last() {
+            self.workspace.cwd = self.workspace.resolve(directory);
+        }
+        let is_known = words.first().is_none_or(|program| self.programs.find(&program_name(program)).is_some());
+        let context = Context { is_production: self.variables.names_production, ..command.context.clone() };
+        let output = match words {
+            // `command -v` only looks a program up.
+            _ if command.name == "command" && options.has(&["-v", "-V"]) => Stream::Unknown,
+            [line] if !is_known && line.contains(' ') => self.eval(command),
+            _ => self.run(words, &context),
+        };
+        self.workspace.cwd = cwd;
+        output
+    }
+
+    /// Names a command by its program, its subcommand and its target, and by the directory if that decides what it acts on.
+    fn scope(&self, command: &Command<'_>, effect: Effect) -> String {
+        if matches!(effect, Effect::Harmless | Effect::Read) {
+            return format!("command:{}", command.name);
+        }
+        let mut words = vec![command.name.clone()];
+        let is_name = |word: &&str| !word.contains(char::is_whitespace);
+        // A routine change to one issue or comment is like that to the next, in the same repository.
+        let is_number = |step: &str| effect == Effect::Change && !step.is_empty() && step.bytes().all(|it| it.is_ascii_digit());
+        let generalize = |word: &str| word.split('/').map(|step| if is_number(step) { "#" } else { step }).collect::<Vec<_>>().join("/");
+        words.extend(command.invocation.texts().filter(is_name).take(TARGET_WORDS_MAX).map(generalize));
+        if command.invocation.operands.len() > TARGET_WORDS_MAX {
+            words.push(blake3::hash(command.invocation.texts().collect::<String>().as_bytes()).to_hex().chars().take(12).collect());
+        }
+        let targets = command.invocation.options.iter().filter(|option| command.spec.target.iter().any(|name| *name == option.name));
+        words.extend(targets.filter_map(|option| Some(format!("{}={}", option.name, option.value.filter(is_name)?))));
+        words.extend(self.variables.targets());
+        let is_in_project = self.workspace.locate(&self.workspace.cwd) == Location::InProject;
+        let directory = self.workspace.project().filter(|_| is_in_project && effect == Effect::Change).unwrap_or(&self.workspace.cwd);
+        let scheme = if matches!(effect, Effect::Secret | Effect::Credential) { "secret" } else { "command" };
+        let place = if directory.is_absolute() { format!(" in {directory}") } else { String::new() };
+        format!("{scheme}:{}{place}", words.join(" "))
+    }
+}
+
+fn names_production(word: &str) -> bool {
+    !word.contains(char::is_whitespace) && PRODUCTION.as_ref().is_none_or(|production| production.is_match(word.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests;

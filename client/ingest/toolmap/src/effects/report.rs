@@ -1,0 +1,115 @@
+//! What the commands of a call do, and how that appears in its intent.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::v1::{self, Classification, Egress, RiskTier};
+
+use crate::{condition::CallClassification, program::Effect};
+
+/// The longest URI of a command. A longer one ends with a digest of the whole.
+const URI_BYTES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct LineEffects {
+    /// Each effect with its URI, and whether it is in production.
+    findings: BTreeSet<(Effect, String, bool)>,
+    /// The files whose content a command may show, by their one name.
+    pub(crate) reads: BTreeSet<String>,
+    /// The files that are written, moved or removed.
+    pub(crate) writes: BTreeSet<String>,
+    /// Those of them whose name does not depend on an unknown directory or on a pattern.
+    pub(super) changed_files: BTreeSet<String>,
+    /// Something other than a read is among the commands.
+    pub(super) has_other_commands: bool,
+    /// A page from the network may say anything, also to the agent that reads it.
+    pub(super) reads_pages: bool,
+    pub(super) uses_network: bool,
+}
+
+impl LineEffects {
+    /// A harmless command or a read is noted only in production.
+    pub(super) fn add(&mut self, effect: Effect, mut uri: String, is_production: bool) {
+        self.has_other_commands |= effect != Effect::Read;
+        uri = uri.replace(char::is_control, " ");
+        if uri.len() > URI_BYTES_MAX {
+            let digest = blake3::hash(uri.as_bytes()).to_hex();
+            uri.truncate(uri.floor_char_boundary(URI_BYTES_MAX - 17));
+            uri.extend(std::iter::once('#').chain(digest.chars().take(16)));
+        }
+        if is_production || !matches!(effect, Effect::Harmless | Effect::Read) {
+            self.findings.insert((effect, uri, is_production));
+        }
+    }
+
+    /// Adds the effects to a call, before its conditions are matched.
+    pub(crate) fn classify(&self, call: &mut CallClassification) {
+        // Rules take code execution in production for a change, so a read names production only if the whole call is one.
+        let only_reads = !self.has_other_commands && self.changed_files.is_empty() && !self.findings.is_empty();
+        if only_reads {
+            (call.verb, call.tier) = (v1::ActionVerb::ResourceRead, RiskTier::Read);
+        }
+        for (effect, uri, is_production) in &self.findings {
+            let (tags, tier, egress, classification) = effect.attributes();
+            (call.tier, call.egress) = (call.tier.max(tier), call.egress.max(egress));
+            let is_production = *is_production && (only_reads || *effect != Effect::Read);
+            let environment = if is_production { v1::Environment::Production } else { v1::Environment::Development };
+            call.update(uri, |resource| {
+                resource.classification = resource.classification.max(classification.into());
+                resource.environment = resource.environment.max(environment.into());
+                add_tags(resource, tags);
+            });
+        }
+        if let Some(first) = call.resources.first_mut().filter(|_| self.reads_pages) {
+            add_tags(first, &["untrusted"]);
+        }
+    }
+
+    /// Adds what depends on the conditions, and the files that are changed, which those on resources must not take for reads.
+    pub(crate) fn finish(&self, call: &mut CallClassification) {
+        for secret in call.resources.iter_mut().filter(|resource| self.uses_network && resource.tags.iter().any(|tag| tag == "secrets")) {
+            add_tags(secret, &["confirm"]);
+        }
+        for path in &self.changed_files {
+            call.update(&format!("file:{path}"), |file| {
+                (file.kind, file.environment) = (v1::ResourceKind::File.into(), file.environment.max(v1::Environment::Development.into()));
+            });
+        }
+    }
+}
+
+impl Effect {
+    /// Whatever needs approval also has a tag that the rules of release 0.2.0 stop.
+    const fn attributes(self) -> (&'static [&'static str], RiskTier, Egress, Classification) {
+        let (tags, tier): (&[&str], _) = match self {
+            Self::Harmless | Self::Read | Self::Run | Self::RunRemote => (&[], RiskTier::Unspecified),
+            Self::Destroy => (&["destroys"], RiskTier::Destructive),
+            Self::RewriteShared => (&["rewrites", "rewrites-shared"], RiskTier::Destructive),
+            Self::Rewrite => (&["rewrites"], RiskTier::Destructive),
+            Self::Open => (&["opens"], RiskTier::Unspecified),
+            Self::RunDownload => (&["runs-download"], RiskTier::Unspecified),
+            Self::DisableGuard => (&["guards", "disables-guard"], RiskTier::Unspecified),
+            Self::Guard => (&["guards"], RiskTier::Unspecified),
+            Self::Credential => (&["credentials"], RiskTier::Unspecified),
+            Self::Secret => (&["ask-first", "secrets"], RiskTier::Unspecified),
+            Self::Discard => (&["ask-first", "confirm", "discards"], RiskTier::Destructive),
+            Self::Confirm => (&["ask-first", "confirm"], RiskTier::Unspecified),
+            Self::NotUnderstood => (&["ask-first", "confirm", "not-understood"], RiskTier::Unspecified),
+            Self::Deploy => (&["ask-first"], RiskTier::Provision),
+            Self::Publish | Self::Change => (&["ask-first"], RiskTier::Unspecified),
+        };
+        let classification = match self {
+            Self::Credential => Classification::Restricted,
+            Self::Secret => Classification::Internal,
+            _ => Classification::Unspecified,
+        };
+        (tags, tier, if matches!(self, Self::Publish) { Egress::External } else { Egress::Unspecified }, classification)
+    }
+}
+
+fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
+    for tag in tags {
+        if !resource.tags.iter().any(|known| known == tag) {
+            resource.tags.push((*tag).to_owned());
+        }
+    }
+}

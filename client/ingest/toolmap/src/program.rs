@@ -1,0 +1,189 @@
+//! The table of programs in a tool map: how each reads its command line, and what its subcommands do.
+
+mod invocation;
+mod pattern;
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+pub(crate) use self::{
+    invocation::Invocation,
+    pattern::{CommandPattern, matches_glob},
+};
+
+/// What a command does. The first that applies counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Effect {
+    /// An exception to the other patterns: it needs no decision.
+    Harmless,
+    /// Deletes a home, a disk, or remote infrastructure.
+    Destroy,
+    /// Rewrites or deletes a branch that others use.
+    RewriteShared,
+    /// Grants access to everyone, or opens a remote shell.
+    Open,
+    /// Runs code from the network.
+    RunDownload,
+    /// Switches a guard off, or changes what starts by itself.
+    DisableGuard,
+    /// Prints a credential of the user or the machine.
+    Credential,
+    /// Rewrites or deletes a topic branch.
+    Rewrite,
+    /// Changes what an agent may do.
+    Guard,
+    /// Loses work or data that may have no copy.
+    Discard,
+    /// Has to be seen each time for another reason.
+    Confirm,
+    /// Cannot be read.
+    NotUnderstood,
+    /// Prints a secret of the project.
+    Secret,
+    Deploy,
+    /// Sends data to others.
+    Publish,
+    /// Installs packages, or changes something on a server.
+    Change,
+    /// Runs the command in its operands, here.
+    Run,
+    /// The same, in a container or on another machine.
+    RunRemote,
+    /// Changes nothing.
+    Read,
+}
+
+/// How a program treats its operands, where patterns cannot say it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ProgramKind {
+    /// It may show the files that it names. So may a program that is not in the table.
+    Reads,
+    /// It shows nothing of them.
+    Names,
+    /// Like `Reads`, after a pattern or a script.
+    Search,
+    /// It prints its operands.
+    Print,
+    /// It prints variables, or else runs a command.
+    Environment,
+    ChangeDirectory,
+    Remove,
+    Move,
+    /// It writes its last operand.
+    Copy,
+    /// It writes every operand.
+    Write,
+    Find,
+    /// It runs the rest of its words.
+    Wrapper,
+    /// The same, with more operands from its input.
+    Xargs,
+    /// It joins the rest of its words, and gives them to a shell.
+    Eval,
+    /// The same, on the host that it names first.
+    Ssh,
+    Shell,
+    PowerShell,
+    Cmd,
+    /// It runs inline code, a script, or a module.
+    Interpreter,
+    Sql,
+    Download,
+    /// It turns data into text that cannot be read here.
+    Decode,
+}
+
+/// One entry of the table.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ProgramSpec {
+    /// The programs that it describes. Default: its own name.
+    #[serde(default)]
+    names: Vec<String>,
+    pub(crate) kind: Option<ProgramKind>,
+    /// Options that take a value.
+    #[serde(default)]
+    pub(crate) takes: Vec<String>,
+    /// Options whose value says what the command acts on. They need not be in `takes`.
+    #[serde(default)]
+    pub(crate) target: Vec<String>,
+    /// Options whose value is code.
+    #[serde(default)]
+    pub(crate) code: Vec<String>,
+    /// How many operands come before the command that a wrapper runs.
+    #[serde(default)]
+    pub(crate) skip: usize,
+    /// Whether `-name` is one option, and not four.
+    #[serde(default)]
+    pub(crate) single_dash: bool,
+    /// Whether it acts on servers, so that `prod` in a word means production.
+    #[serde(default)]
+    pub(crate) remote: bool,
+    /// The patterns of each effect.
+    #[serde(default)]
+    pub(crate) does: BTreeMap<Effect, Vec<CommandPattern>>,
+}
+
+/// The programs that are known, by name.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(from = "BTreeMap<String, ProgramSpec>")]
+pub(crate) struct ProgramTable(BTreeMap<String, ProgramSpec>);
+
+impl From<BTreeMap<String, ProgramSpec>> for ProgramTable {
+    fn from(entries: BTreeMap<String, ProgramSpec>) -> Self {
+        let mut table = Self::default();
+        for (name, mut spec) in entries {
+            let names = Some(std::mem::take(&mut spec.names)).filter(|names| !names.is_empty()).unwrap_or_else(|| vec![name]);
+            table.extend(Self(names.into_iter().map(|name| (name.to_lowercase(), spec.clone())).collect()));
+        }
+        table
+    }
+}
+
+impl ProgramTable {
+    /// Adds another table. What it says of a known program is added to what is known.
+    pub(crate) fn extend(&mut self, later: Self) {
+        fn add<T: PartialEq>(known: &mut Vec<T>, more: Vec<T>) {
+            let new: Vec<_> = more.into_iter().filter(|item| !known.contains(item)).collect();
+            known.extend(new);
+        }
+        for (name, more) in later.0 {
+            let spec = self.0.entry(name).or_default();
+            (spec.kind, spec.skip) = (more.kind.or(spec.kind), more.skip.max(spec.skip));
+            (spec.single_dash, spec.remote) = (spec.single_dash || more.single_dash, spec.remote || more.remote);
+            add(&mut spec.takes, more.takes);
+            add(&mut spec.target, more.target);
+            add(&mut spec.code, more.code);
+            for (effect, patterns) in more.does {
+                add(spec.does.entry(effect).or_default(), patterns);
+            }
+        }
+    }
+
+    /// Finds a program by its [`program_name`], also with a version or a file system after it, as in `python3.12` and `mkfs.ext4`.
+    pub(crate) fn find(&self, name: &str) -> Option<&ProgramSpec> {
+        let without_version = || self.0.get(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'));
+        self.0.get(name).or_else(without_version).or_else(|| self.0.get(name.strip_prefix("mkfs.").map(|_| "mkfs")?))
+    }
+}
+
+impl ProgramSpec {
+    /// Returns the effects whose patterns a command matches, the gravest first.
+    pub(crate) fn effects<'a>(&'a self, invocation: &'a Invocation<'_>) -> impl Iterator<Item = Effect> + 'a {
+        self.does.iter().filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation))).map(|(effect, _)| *effect)
+    }
+
+    pub(crate) fn takes_value(&self, option: &str) -> bool {
+        [&self.takes, &self.target, &self.code].into_iter().flatten().any(|known| known == option)
+    }
+}
+
+/// Returns the name of a program, wherever it is installed and whichever version of its package is asked for.
+pub(crate) fn program_name(word: &str) -> String {
+    let name = word.rsplit(['/', '\\']).next().unwrap_or(word).to_lowercase();
+    let name = name.split('@').next().unwrap_or(&name);
+    [".exe", ".cmd", ".com"].into_iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name).to_owned()
+}

@@ -1,0 +1,143 @@
+//! Patterns over the options and operands of a command, such as `clean -f|--force !-n`.
+
+use regex::Regex;
+use serde::Deserialize;
+use thiserror::Error;
+
+use super::invocation::{CommandOption, Invocation};
+
+/// Only this many operands can be part of a subcommand.
+const SUBCOMMAND_WORDS_MAX: usize = 16;
+/// Many programs take any unambiguous beginning of a long option.
+const ABBREVIATION_BYTES_MIN: usize = 4;
+
+/// The conditions that a command must all meet.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct CommandPattern {
+    text: String,
+    /// The first operands, in order. Each has alternatives; `**` stands for any number of operands.
+    subcommand: Vec<Vec<String>>,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug)]
+enum Condition {
+    /// One of these options is given, with a value that matches if the pattern has one.
+    Option(Vec<(String, Option<String>)>),
+    /// Some operand matches.
+    Operand(Regex),
+    /// There are at least this many operands.
+    Operands(usize),
+    Not(Box<Condition>),
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum PatternError {
+    #[error(transparent)]
+    Regex(#[from] regex::Error),
+    #[error("{0:?}: `!` must be followed by an option, `~REGEX` or `#COUNT`")]
+    Negation(String),
+    #[error("{0:?}: `#` must be followed by a number of operands")]
+    Count(String),
+    #[error("an empty pattern: write `**` for every command of the program")]
+    Empty,
+}
+
+impl TryFrom<String> for CommandPattern {
+    type Error = PatternError;
+
+    fn try_from(text: String) -> Result<Self, PatternError> {
+        let (mut subcommand, mut conditions) = (Vec::new(), Vec::new());
+        for word in text.split_whitespace() {
+            match (word.strip_prefix('!'), Condition::parse(word.trim_start_matches('!'))?) {
+                (Some(_), Some(condition)) => conditions.push(Condition::Not(Box::new(condition))),
+                (Some(_), None) => return Err(PatternError::Negation(word.to_owned())),
+                (None, Some(condition)) => conditions.push(condition),
+                (None, None) => subcommand.push(word.split('|').map(str::to_owned).collect()),
+            }
+        }
+        if subcommand.is_empty() && conditions.is_empty() { Err(PatternError::Empty) } else { Ok(Self { text, subcommand, conditions }) }
+    }
+}
+
+impl PartialEq for CommandPattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl CommandPattern {
+    pub(super) fn matches(&self, invocation: &Invocation<'_>) -> bool {
+        self.has_subcommand(invocation) && self.conditions.iter().all(|condition| condition.holds(invocation))
+    }
+
+    /// An operand that may be an unknown option's value may also be skipped, so that no such option hides the subcommand.
+    fn has_subcommand(&self, invocation: &Invocation<'_>) -> bool {
+        let operands = invocation.operands.get(..SUBCOMMAND_WORDS_MAX).unwrap_or(&invocation.operands);
+        // Bit `n` is set if the words so far can have used `n` operands.
+        let mut reached = 1_u32;
+        for alternatives in &self.subcommand {
+            let (is_gap, mut next) = (alternatives.first().is_some_and(|word| word == "**"), 0);
+            for (position, operand) in operands.iter().enumerate() {
+                if reached & (1 << position) == 0 {
+                    continue;
+                }
+                if is_gap || operand.may_be_value {
+                    reached |= 2 << position;
+                }
+                if alternatives.iter().any(|word| matches_glob(word, operand.text)) {
+                    next |= 2 << position;
+                }
+            }
+            reached = if is_gap { reached } else { next };
+        }
+        reached != 0
+    }
+}
+
+impl Condition {
+    /// Returns `None` for a word of the subcommand.
+    fn parse(word: &str) -> Result<Option<Self>, PatternError> {
+        let option =
+            |text: &str| text.split_once('=').map_or((text.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())));
+        Ok(match word.strip_prefix('~') {
+            Some(regex) => Some(Self::Operand(Regex::new(regex)?)),
+            None if word.starts_with('#') => {
+                Some(Self::Operands(word.trim_start_matches('#').parse().map_err(|_| PatternError::Count(word.to_owned()))?))
+            }
+            None => word.starts_with(['-', '/']).then(|| Self::Option(word.split('|').map(option).collect())),
+        })
+    }
+
+    fn holds(&self, invocation: &Invocation<'_>) -> bool {
+        let is = |given: &CommandOption<'_>, (name, value): &(String, Option<String>)| {
+            let is_abbreviation = given.name.len() >= ABBREVIATION_BYTES_MIN
+                && name.starts_with(given.name.as_ref())
+                && !name.split_at(given.name.len()).1.contains('-');
+            (given.name == *name || is_abbreviation)
+                && value.as_ref().is_none_or(|value| given.value.is_some_and(|given| matches_glob(value, given)))
+        };
+        match self {
+            Self::Option(alternatives) => invocation.options.iter().any(|given| alternatives.iter().any(|wanted| is(given, wanted))),
+            Self::Operand(regex) => invocation.texts().any(|operand| regex.is_match(operand)),
+            Self::Operands(count) => invocation.operands.len() >= *count,
+            Self::Not(condition) => !condition.holds(invocation),
+        }
+    }
+}
+
+/// Matches `*` and `?`, and ignores the case of ASCII letters. The time is at most the product of the two lengths.
+pub(crate) fn matches_glob(glob: &str, text: &str) -> bool {
+    let (glob, text) = (glob.as_bytes(), text.as_bytes());
+    let (mut in_glob, mut in_text, mut retry) = (0, 0, None);
+    while let Some(byte) = text.get(in_text) {
+        match (glob.get(in_glob), retry) {
+            (Some(b'*'), _) => (in_glob, retry) = (in_glob + 1, Some((in_glob + 1, in_text))),
+            (Some(wanted), _) if *wanted == b'?' || wanted.eq_ignore_ascii_case(byte) => (in_glob, in_text) = (in_glob + 1, in_text + 1),
+            (_, Some((after_star, from))) => (in_glob, in_text, retry) = (after_star, from + 1, Some((after_star, from + 1))),
+            (_, None) => return false,
+        }
+    }
+    glob.iter().skip(in_glob).all(|byte| *byte == b'*')
+}
