@@ -126,12 +126,16 @@ succession: setup ## end logs under kill -9 and after a lost majority, then with
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1)
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1) --planted
 
-fuzz: ## fuzz what the verifier reads, a minute for each of four targets (FUZZ_SECONDS=60); the compiler's sanitizers are unlocked for it
+fuzz: ## fuzz what the verifier and the tool maps read, a minute for each of eight targets (FUZZ_SECONDS=60); the compiler's sanitizers are unlocked for it
 	command -v cargo-fuzz > /dev/null || CARGO_TARGET_DIR= cargo install --locked cargo-fuzz
 	cd verifier && for form in answer evidence files texts; do \
 		mkdir -p $(CARGO_TARGET_DIR)/fuzz/$$form && \
 		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$form $(CARGO_TARGET_DIR)/fuzz/$$form $(CURDIR)/verifier/vectors \
 			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=200000 || exit 1; done
+	cd client/ingest/toolmap && for reader in shell powershell path amount; do \
+		mkdir -p $(CARGO_TARGET_DIR)/fuzz/$$reader && \
+		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$reader $(CARGO_TARGET_DIR)/fuzz/$$reader $(CURDIR)/client/rules/tools \
+			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=20000 -timeout=5 || exit 1; done
 
 bench-core: setup ## micro-benchmarks without a cluster: apply, trees, proofs, verification, traces of agents
 	cargo bench --package proofline-benches --bench core --bench traces

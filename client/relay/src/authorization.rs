@@ -15,16 +15,15 @@ use std::{
 };
 
 use proofline_client::{
-    AppendError, ArgumentStorage, CallError, Content, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError,
-    Reason, exceeded_limit, has_address, outcome_event, truncate_event,
+    AppendError, ArgumentStorage, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, Reason,
+    exceeded_limit, has_address, outcome_event, truncate_event,
 };
 use proofline_proto::{
     clock,
     v1::{self, ApprovalState, event::Body},
 };
-use proofline_tools::{Call, CallClassifier, Pseudonyms};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, UNREADABLE, needs_refusal};
 use prost::Message as _;
-use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -35,11 +34,12 @@ use crate::{
     content::UnclaimedSweep,
     event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_id},
     fault::Fault,
-    open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
+    open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall, ToolCall},
     request::{self, AuthorizationRequest, OutcomeReport},
     response::{ApiError, AuthorizationResponse, Durability, ErrorCode},
     store::WriteOp,
     tenant::Tenant,
+    workspaces,
 };
 
 /// Once the ledger has been unreachable for this long, requests fail fast instead of waiting for it.
@@ -60,9 +60,18 @@ impl Tenant {
         credential: Option<v1::Credential>,
     ) -> Result<AuthorizationResponse, ApiError> {
         let (id, within) = (request::id(request.id.as_deref())?, request.timeout()?);
-        let PreparedIntent { mut event, arguments } = prepare_intent(&request, &id, caller, credential, &self.config, &self.tools)?;
-        let (key, fingerprint, until) = (request_id(caller, &id), fingerprint(&event), Instant::now() + within);
-        let arguments = self.filter_intent(&mut event, arguments.as_deref(), request.action_key.as_deref())?;
+        let (key, until) = (request_id(caller, &id), Instant::now() + within);
+        let workspace = workspaces::of_request(&self.store, caller.name(), &request).await?;
+        let PreparedIntent { mut event, arguments, unreadable } =
+            prepare_intent(&request, &id, caller, credential, &self.config, &self.tools, &workspace)?;
+        let legacy = self.legacy_approvals.intent(&self.store, &event, request.action_key.as_deref())?;
+        let fingerprint = legacy
+            .as_ref()
+            .map_or_else(|| fingerprint(&event), |body| fingerprint(&v1::Event { body: Some(body.clone()), ..event.clone() }));
+        // The tool map has read the unredacted call.
+        self.content.privacy.filter(&mut event).map_err(Fault::from)?;
+        let arguments = arguments.map(|exact| self.content.policy.bind_arguments(&mut event, &exact)).transpose().map_err(Fault::from)?;
+        event.body = legacy.or(event.body);
         let known = self.find_request(&key)?;
         // After a crash, the fingerprint may be that of the intent as the lane's journal has it.
         if known.fingerprint().is_some_and(|known| known != fingerprint)
@@ -72,7 +81,7 @@ impl Tenant {
         }
         let fingerprint = known.fingerprint().unwrap_or(fingerprint);
         if let RequestLookup::Completed(remembered) = known {
-            return Ok(remembered.answer);
+            return Ok(messages::with_values(remembered.answer, &unreadable));
         }
         let prompt = self.prompt_of(&request, caller).await?;
         if let Some(session) = &mut event.session {
@@ -82,20 +91,9 @@ impl Tenant {
         if open.fingerprint != fingerprint {
             return Err(ApiError::reused(&id));
         }
-        let call = Some((request.server, request.tool, request.arguments));
+        let call = Some(ToolCall { server: request.server, tool: request.tool, arguments: request.arguments, workspace });
         let pending = PendingRequest { id, key, fingerprint, caller: caller.name().to_owned(), event, arguments, call };
-        self.resolve(open, Some(pending), until, Duration::ZERO).await
-    }
-
-    /// Filters an intent that the tool map has read from the unredacted call, keys its digest, and returns the redacted arguments.
-    fn filter_intent(&self, event: &mut v1::Event, exact: Option<&str>, action_key: Option<&str>) -> Result<Option<Content>, Fault> {
-        let legacy = self.legacy_approvals.covers(event, action_key).then(|| event.body.clone());
-        self.content.privacy.filter(event)?;
-        let arguments = exact.map(|exact| self.content.policy.bind_arguments(event, exact)).transpose()?;
-        if let Some(body) = legacy {
-            event.body = body;
-        }
-        Ok(arguments)
+        Ok(messages::with_values(self.resolve(open, Some(pending), until, Duration::ZERO).await?, &unreadable))
     }
 
     async fn signed_fingerprint(&self, event: &v1::Event) -> Result<[u8; 32], Fault> {
@@ -191,6 +189,15 @@ impl Tenant {
         }
         self.observe(slice::from_ref(&pending.event));
         match proposed {
+            Ok(ProposalResult::Allowed(permit)) if is_unreadable(&pending.event, &permit.decided().receipt.findings) => {
+                let answer = messages::unreadable(&pending.id, permit.decided());
+                let refused =
+                    v1::ActionOutcome { status: v1::OutcomeStatus::Denied.into(), error_type: UNREADABLE.to_owned(), ..Default::default() };
+                permit.report_in_background(refused);
+                let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
+                self.store.put_idempotency_record(pending.key, record.encode(), now_s()).await?;
+                Ok(RequestState::Completed(answer))
+            }
             Ok(ProposalResult::Allowed(permit)) => {
                 let answer = messages::allowed(&pending.id, permit.decided());
                 let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
@@ -235,7 +242,7 @@ impl Tenant {
         Ok(proposal.within(within).reported_elsewhere(Duration::from_secs(self.config.outcome_within_s)))
     }
 
-    fn run(&self, authorization: Authorization, call: Option<(String, String, Value)>) -> Box<RunningCall> {
+    fn run(&self, authorization: Authorization, call: Option<ToolCall>) -> Box<RunningCall> {
         Box::new(RunningCall { authorization, deadline: Instant::now() + Duration::from_secs(self.config.outcome_within_s), call })
     }
 
@@ -245,7 +252,7 @@ impl Tenant {
             return Err(ApiError::unreachable("the event is not an action intent"));
         };
         let tool = intent.tool.as_ref().map_or("", |tool| tool.name.as_str());
-        if !self.config.when_away.iter().any(|pattern| matches_pattern(pattern, tool)) {
+        if needs_refusal(intent, &[]) || !self.config.when_away.iter().any(|pattern| matches_pattern(pattern, tool)) {
             let cause = self.progress.fault().map_or_else(String::new, |fault| format!(" ({fault})"));
             return Err(ApiError::unreachable(format!("no verdict in time: do not run the call{cause}")));
         }
@@ -362,11 +369,13 @@ impl Tenant {
         Ok(Durability::OnDisk)
     }
 
-    fn outcome(&self, report: &OutcomeReport, call: Option<&(String, String, Value)>) -> Result<v1::ActionOutcome, Fault> {
+    fn outcome(&self, report: &OutcomeReport, call: Option<&ToolCall>) -> Result<v1::ActionOutcome, Fault> {
         let status = v1::OutcomeStatus::from(report.status);
-        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|(server, tool, arguments)| {
+        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|ToolCall { server, tool, arguments, workspace }| {
             let issuer = Pseudonyms::AsGiven;
-            CallClassifier::new(&self.tools, "", &issuer).happen(&Call { server, tool, arguments }, report.result.as_ref())
+            CallClassifier::new(&self.tools, "", &issuer)
+                .in_workspace(workspace.clone())
+                .happen(&Call { server, tool, arguments }, report.result.as_ref())
         });
         let shown = shown.unwrap_or_default();
         let outcome = v1::ActionOutcome {
@@ -519,6 +528,10 @@ fn follow_up_event(base: &v1::Event, body: impl FnOnce(Vec<u8>) -> Option<Body>)
         body: body(base.event_id.clone()),
         ..base.clone()
     }
+}
+
+fn is_unreadable(event: &v1::Event, findings: &[v1::Finding]) -> bool {
+    matches!(&event.body, Some(Body::ActionIntent(intent)) if needs_refusal(intent, findings))
 }
 
 fn matches_pattern(pattern: &str, tool: &str) -> bool {

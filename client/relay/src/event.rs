@@ -6,7 +6,7 @@ use proofline_proto::{
     clock,
     v1::{self, event::Body},
 };
-use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap, UnreadableValue, Workspace};
 use prost::Message as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -41,6 +41,7 @@ impl QueuedEvent {
 pub(crate) struct PreparedIntent {
     pub(crate) event: v1::Event,
     pub(crate) arguments: Option<String>,
+    pub(crate) unreadable: Vec<UnreadableValue>,
 }
 
 /// Builds the intent of an authorization request. `id` identifies it in the journal of the lane that proposes it.
@@ -51,10 +52,12 @@ pub(crate) fn prepare_intent(
     credential: Option<v1::Credential>,
     tenant: &TenantConfig,
     tools: &ToolMap,
+    workspace: &Workspace,
 ) -> Result<PreparedIntent, ApiError> {
     let initiator = caller.initiator(request.subject.as_deref())?;
     let call = Call { server: &request.server, tool: &request.tool, arguments: &request.arguments };
-    let mut meaning = CallClassifier::new(tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let classifier = CallClassifier::new(tools, &initiator.issuer, &Pseudonyms::AsGiven);
+    let (mut meaning, unreadable) = classifier.in_workspace(workspace.clone()).intend_checked(&call);
     if let Some(tool) = &mut meaning.intent.tool {
         tool.call_id.clone_from(&request.call_id);
     }
@@ -73,7 +76,7 @@ pub(crate) fn prepare_intent(
         ..Default::default()
     };
     check(&event)?;
-    Ok(PreparedIntent { event, arguments: meaning.arguments })
+    Ok(PreparedIntent { event, arguments: meaning.arguments, unreadable })
 }
 
 /// Returns the correlation of an event: the protocol and the caller's request id.

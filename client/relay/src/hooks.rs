@@ -192,6 +192,7 @@ async fn before_call(
         tool: call.tool_name.unwrap_or_default(),
         call_id: call.tool_use_id.unwrap_or_default(),
         arguments: call.tool_input,
+        cwd: call.cwd,
         prompt: None,
         action_key: None,
         workload_token: None,

@@ -42,6 +42,7 @@ mod store;
 mod telemetry;
 mod tenant;
 mod upgrade;
+mod workspaces;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

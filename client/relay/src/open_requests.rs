@@ -7,6 +7,7 @@ use std::{
 
 use proofline_client::{Content, Permit};
 use proofline_proto::v1;
+use proofline_tools::Workspace;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,7 +48,16 @@ pub(crate) struct RunningCall {
     /// After that its outcome is UNKNOWN.
     pub(crate) deadline: Instant,
     /// What was called, for what its result shows; not known after a restart.
-    pub(crate) call: Option<(String, String, Value)>,
+    pub(crate) call: Option<ToolCall>,
+}
+
+/// A call as the caller made it.
+#[derive(Debug)]
+pub(crate) struct ToolCall {
+    pub(crate) server: String,
+    pub(crate) tool: String,
+    pub(crate) arguments: Value,
+    pub(crate) workspace: Workspace,
 }
 
 #[derive(Debug)]
@@ -66,7 +76,7 @@ pub(crate) struct PendingRequest {
     /// It has passed the privacy filter.
     pub(crate) event: v1::Event,
     pub(crate) arguments: Option<Content>,
-    pub(crate) call: Option<(String, String, Value)>,
+    pub(crate) call: Option<ToolCall>,
 }
 
 /// A request that awaits approval, in the form in which it is stored.

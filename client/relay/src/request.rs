@@ -27,6 +27,7 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) call_id: String,
     #[serde(default)]
     pub(crate) arguments: Value,
+    pub(crate) cwd: Option<String>,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms")]

@@ -220,7 +220,7 @@ pub(crate) async fn drain(config: &TenantConfig, stores: TelemetryStores) -> Res
         while has_more {
             let taken = speaker.live.take(&speaker.source, now_s(), SpanTimeouts { others_s: 0, agent_s: 0, link_s: 0 }, true);
             has_more = taken.has_more;
-            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new()).write(&recorder.stores).await?;
+            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new()).write(&recorder.stores, &recorder.tools).await?;
         }
     }
     Ok(())
@@ -292,7 +292,7 @@ impl TelemetryRecorder {
             watched += watching.len();
             let words = said.into_iter().map(|said| coverage_event(said, caller, &self.config)).collect();
             let mut batch = TelemetryBatch::new(caller, taken, words, kept);
-            while let Err(fault) = batch.write(&self.stores).await {
+            while let Err(fault) = batch.write(&self.stores, &self.tools).await {
                 tracing::warn!(caller, "telemetry waits for the disk: {fault}");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -346,9 +346,11 @@ impl<'a> TelemetryBatch<'a> {
     }
 
     /// After a failure, a retry continues where this call stopped.
-    async fn write(&mut self, stores: &TelemetryStores) -> Result<(), Fault> {
+    async fn write(&mut self, stores: &TelemetryStores, tools: &ToolMap) -> Result<(), Fault> {
         while let Some((event, parts)) = self.mapped.front() {
-            self.events.extend(content::prepare(event.clone(), parts, self.caller, &stores.content, &stores.records)?);
+            let mut event = event.clone();
+            content::resolve_paths(&mut event, parts, self.caller, tools, &stores.records)?;
+            self.events.extend(content::prepare(event, parts, self.caller, &stores.content, &stores.records)?);
             self.mapped.pop_front();
         }
         let Self { caller, events, output: taken, state_updates: kept, .. } = &*self;

@@ -65,9 +65,9 @@ pub(crate) async fn upgrade_store(path: &Path, content: &TenantContent, document
 }
 
 fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> Result<Vec<StoreRow>> {
-    let marker = |key: String| StoreRow::IdempotencyRecord {
+    let marker = |key: String, record: Vec<u8>| StoreRow::IdempotencyRecord {
         key: format!("{LEGACY}{key}"),
-        record: Vec::new(),
+        record,
         at_s: Some(now_s() + LEGACY_KEPT_S),
     };
     Ok(match row {
@@ -80,7 +80,7 @@ fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> 
         }
         StoreRow::Document(number, row) => vec![StoreRow::Document(number, documents.seal_legacy(number, &row)?)],
         StoreRow::IdempotencyRecord { key, record, at_s } if key.starts_with("action:") => {
-            vec![marker(key.clone()), StoreRow::IdempotencyRecord { key, record, at_s }]
+            vec![marker(key.clone(), Vec::new()), StoreRow::IdempotencyRecord { key, record, at_s }]
         }
         StoreRow::IdempotencyRecord { key, record, at_s } => {
             // The records of events are bare fingerprints.
@@ -91,7 +91,7 @@ fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> 
             waits.remove("arguments");
             let event: Vec<u8> = serde_json::from_value(waits.get("event").cloned().unwrap_or(Value::Null))?;
             vec![
-                marker(call_key(&v1::Event::decode(event.as_slice())?)),
+                marker(call_key(&v1::Event::decode(event.as_slice())?), event),
                 StoreRow::IdempotencyRecord { key, record: serde_json::to_vec(&json)?, at_s },
             ]
         }
@@ -106,7 +106,7 @@ fn overwrite_and_remove(path: &Path) -> io::Result<()> {
 }
 
 /// The calls whose approval was requested before the upgrade. An approval binds the exact intent, so their retries are proposed as they
-/// were then: unfiltered, and with the plain digest. The log has both already.
+/// were then: as the old tool maps read them, unfiltered, and with the plain digest. The log has both already.
 #[derive(Debug)]
 pub(crate) struct LegacyApprovals(HashSet<String>);
 
@@ -115,13 +115,28 @@ impl LegacyApprovals {
         Ok(Self(store.idempotency_keys(LEGACY)?.into_iter().collect()))
     }
 
-    /// `intent` is as the tool map gives it. `action_key` is the key under which a hook or a proxy remembers the call's approval request.
-    pub(crate) fn covers(&self, intent: &v1::Event, action_key: Option<&str>) -> bool {
-        !self.0.is_empty() && (self.0.contains(&call_key(intent)) || action_key.is_some_and(|key| self.0.contains(key)))
+    /// Returns the body to propose in place of that of `event`, which is as the tool map gives it. `action_key` is the key under which a hook
+    /// or a proxy remembers the call's approval request, which outlasts the request's own record.
+    pub(crate) fn intent(&self, store: &RelayStore, event: &v1::Event, action_key: Option<&str>) -> Result<Option<Body>, Fault> {
+        let Some(Body::ActionIntent(current)) = event.body.as_ref().filter(|_| !self.0.is_empty()) else { return Ok(None) };
+        let Some(record) = store.idempotency_record(&format!("{LEGACY}{}", call_key(event)))? else {
+            return Ok(event.body.clone().filter(|_| action_key.is_some_and(|key| self.0.contains(key))));
+        };
+        let stored = v1::Event::decode(record.as_slice()).map_err(|error| Fault::from_disk_error(&error, None))?;
+        let Some(Body::ActionIntent(mut intent)) = stored.body else { return Ok(None) };
+        if let Some((tool, current)) = intent.tool.as_mut().zip(current.tool.as_ref()) {
+            tool.call_id.clone_from(&current.call_id);
+        }
+        Ok(Some(Body::ActionIntent(intent)))
     }
 }
 
 fn call_key(intent: &v1::Event) -> String {
-    let digest = if let Some(Body::ActionIntent(action)) = &intent.body { hex::encode(&action.action_digest) } else { String::new() };
-    format!("{digest}/{}", intent.session.as_ref().map_or("", |session| &session.session_id))
+    let Some(Body::ActionIntent(action)) = &intent.body else { return String::new() };
+    let (server, tool) = action.tool.as_ref().map_or(("", ""), |tool| (&tool.server_id, &tool.name));
+    format!(
+        "{}\n{server}\n{tool}\n{}",
+        hex::encode(&action.action_digest),
+        intent.session.as_ref().map_or("", |session| &session.session_id)
+    )
 }

@@ -6,7 +6,7 @@ mod checks;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{CallClassifier, Pseudonyms, ToolMap};
+use proofline_tools::{CallClassifier, Pseudonyms, ToolMap, Workspace};
 
 use crate::{
     attribution::{SessionScope, TraceAttribution},
@@ -130,7 +130,8 @@ impl TraceSource {
         } else {
             TraceAttribution::new(&spans, &tree)
         };
-        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms).keeping(keeps);
+        let mut reading =
+            CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms).keeping(keeps).in_workspace(Workspace::assumed());
         let mut mapping = TraceMapper { source: self, spans: &spans, attribution: &seats, tree: &tree, is_live: trace.is_live };
         let is_orphan = |(at, span): &(usize, &Span)| span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none();
         let orphans = spans.iter().enumerate().filter(is_orphan).count() as u64;

@@ -29,6 +29,14 @@ pub const UNREADABLE: &str = "unreadable";
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
 
+/// Returns whether an intent that the ledger has allowed must be refused all the same: it is unreadable, and no person has approved it.
+/// Rules that do not know the tag would otherwise let it through.
+#[must_use]
+pub fn needs_refusal(intent: &v1::ActionIntent, findings: &[v1::Finding]) -> bool {
+    let is_unreadable = intent.resources.iter().flat_map(|resource| &resource.tags).any(|tag| tag == UNREADABLE);
+    is_unreadable && !findings.iter().any(|finding| finding.kind() == v1::FindingKind::Approved)
+}
+
 /// An amount or a resource that the map names, and that is missing, ambiguous or unreadable in a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableValue {
@@ -244,6 +252,7 @@ impl MappedCall<'_> {
         for pattern in self.tool.shows.iter().flat_map(|place| place.texts(before)) {
             effects.note_pattern(pattern, &workspace);
         }
+        effects.leave_to(|name| map.when.get(name).is_some_and(|condition| condition.matches_commands() || condition.is_disabled()));
         effects
     }
 

@@ -126,6 +126,10 @@ struct PatternMatch {
 }
 
 impl Condition {
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.matches.is_empty()
+    }
+
     pub(crate) fn matches_commands(&self) -> bool {
         self.of.iter().any(|target| matches!(target, MatchTarget::Commands))
     }

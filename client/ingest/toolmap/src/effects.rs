@@ -192,6 +192,11 @@ impl Walker<'_> {
             [keyword, ..] if keyword == "case" || keyword == "[[" => Stream::Unknown,
             // The rest of a test, after `&&` or `||`.
             [.., last] if last == "]]" => Stream::Unknown,
+            // A function that is piped into itself is a fork bomb.
+            [name] if downstream == Some(std::slice::from_ref(name)) && self.programs.find(name).is_none() => {
+                self.effects.add(Effect::Destroy, "command:fork bomb".to_owned(), false);
+                Stream::Unknown
+            }
             words if command.is_data => self.expression(words),
             words => {
                 let (assignments, words) = words.split_at(words.iter().take_while(|word| shell::is_assignment(word)).count());

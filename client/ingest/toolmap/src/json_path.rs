@@ -329,7 +329,7 @@ mod tests {
     }
 
     fn found(text: &str, arguments: &Value) -> Value {
-        let seen = CallValues { arguments, result: None, known: None, matched: None };
+        let seen = CallValues { arguments, result: None, known: None, matched: None, workspace: &Workspace::default() };
         json!(place(text).values(&seen))
     }
 
@@ -349,7 +349,7 @@ mod tests {
     fn a_template_takes_short_single_values_only() {
         let given = json!({"id": "A", "list": ["A", "B"], "long": "x".repeat(257), "line": "a\nb", "many": 7,
                            "path": format!("/home/ada/{}/.env", "deep/".repeat(60))});
-        let seen = CallValues { arguments: &given, result: None, known: None, matched: None };
+        let seen = CallValues { arguments: &given, result: None, known: None, matched: None, workspace: &Workspace::default() };
         let subjects = SubjectMapper { issuer: "i", pseudonyms: &Pseudonyms::AsGiven, keeps: |_| false };
         let fill = |text: &str| Template::try_from(text.to_owned()).unwrap().fill(&seen, subjects);
         assert_eq!(fill("x://{arguments.id}/{subject(arguments.many)}").as_deref(), Some("x://A/7"));

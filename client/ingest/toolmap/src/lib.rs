@@ -44,7 +44,7 @@ mod shell;
 mod spec;
 mod workspace;
 
-pub use classifier::{Call, CallClassifier, CallEffects, CallIntent, UNREADABLE, UnreadableValue};
+pub use classifier::{Call, CallClassifier, CallEffects, CallIntent, UNREADABLE, UnreadableValue, needs_refusal};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use pseudonym::Pseudonyms;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use proofline_proto::{clock, v1};
+use proofline_tools::{ToolMap, Workspace};
 
 use crate::{
     caller::Caller,
@@ -29,7 +30,8 @@ impl Tenant {
         caller: &Caller,
     ) -> Result<AuthorizationResponse, ApiError> {
         let id = request::id(request.id.as_deref())?;
-        let asked = prepare_intent(&request, &id, caller, None, &self.config, &self.tools)?.event;
+        // The monitor reads only the session and its attribution, so the call need not be classified.
+        let asked = prepare_intent(&request, &id, caller, None, &self.config, &ToolMap::default(), &Workspace::default())?.event;
         self.telemetry.note_authorization(caller, request.via, v1::Event { observed_unix_ns: clock::now_unix_ns(), ..asked }).await;
         let key = format!("action:{}", request_id(caller, action));
         let waits = self.pending_approval(&key).await;
@@ -43,7 +45,8 @@ impl Tenant {
         match waits.filter(|first| first.why == answer.why) {
             Some(first) => Ok(AuthorizationResponse { index: first.index, ..answer }),
             None => {
-                let record = serde_json::to_vec(&answer).unwrap_or_default();
+                // The message may name a value of the call.
+                let record = serde_json::to_vec(&AuthorizationResponse { message: String::new(), ..answer.clone() }).unwrap_or_default();
                 self.store.put_idempotency_record(key, record, now_s() + APPROVAL_KEPT_S).await?;
                 Ok(answer)
             }

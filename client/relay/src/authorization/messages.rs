@@ -2,6 +2,7 @@
 
 use proofline_client::ProposalDecision;
 use proofline_proto::v1::{self, FindingKind};
+use proofline_tools::UnreadableValue;
 
 use crate::response::{AuthorizationResponse, Finding, Verdict};
 
@@ -49,6 +50,19 @@ pub(super) fn allowed(id: &str, decision: &ProposalDecision) -> AuthorizationRes
 
 pub(super) fn denied(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     decided(id, Verdict::Deny, decision, format!("denied by {}", rules(decision)))
+}
+
+pub(super) fn unreadable(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
+    decided(id, Verdict::Deny, decision, "refused, because the rules cannot judge an amount or a resource of this call".to_owned())
+}
+
+/// Names the unreadable values of a call that may not run. They are content, so no stored response has them.
+pub(super) fn with_values(mut answer: AuthorizationResponse, values: &[UnreadableValue]) -> AuthorizationResponse {
+    if !answer.go && !values.is_empty() {
+        let values: Vec<_> = values.iter().map(ToString::to_string).collect();
+        answer.message = format!("{}. Give a plain number or id. {}", values.join("; "), answer.message);
+    }
+    answer
 }
 
 pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {

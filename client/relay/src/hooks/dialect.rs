@@ -30,6 +30,7 @@ pub(super) struct HookInput {
     pub(super) session_id: String,
     /// The sub-agent that makes the call.
     pub(super) agent_id: Option<String>,
+    pub(super) cwd: Option<String>,
     pub(super) prompt: Option<String>,
     /// Claude Code's id for a prompt, which its tool hooks repeat.
     prompt_id: Option<String>,

@@ -4,11 +4,12 @@ use proofline_proto::{
     content::{ARGUMENTS, ContentKind, PROMPT, RESULT},
     v1::{self, event::Body},
 };
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use proofline_traces::EventContent;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::{content::TenantContent, fault::Fault, prompts::PromptRecord, store::RelayStore};
+use crate::{content::TenantContent, fault::Fault, prompts::PromptRecord, store::RelayStore, workspaces};
 
 const INPUT_MESSAGES: &str = "gen_ai.input.messages";
 
@@ -53,6 +54,25 @@ pub(super) fn prepare(
         _ => {}
     }
     Ok(vec![event])
+}
+
+/// Reads a call again in the workspace in which its hook was judged. Otherwise its paths would make it another call, and a stricter one.
+pub(super) fn resolve_paths(
+    event: &mut v1::Event,
+    parts: &[EventContent],
+    caller: &str,
+    tools: &ToolMap,
+    store: &RelayStore,
+) -> Result<(), Fault> {
+    let (Some(Body::ActionIntent(intent)), Some(session)) = (&mut event.body, &event.session) else { return Ok(()) };
+    let arguments = parts.iter().find(|part| part.name == ARGUMENTS).and_then(|part| serde_json::from_str(&part.text).ok());
+    let (Some(tool), Some(arguments)) = (&mut intent.tool, arguments) else { return Ok(()) };
+    let Some(workspace) = workspaces::of_reported_call(store, caller, &session.session_id, &tool.call_id)? else { return Ok(()) };
+    let call = Call { server: &tool.server_id, tool: &tool.name, arguments: &arguments };
+    let read = CallClassifier::new(tools, "", &Pseudonyms::AsGiven).in_workspace(workspace).intend(&call).intent;
+    tool.tier = read.tool.map_or(tool.tier, |read| read.tier);
+    (intent.verb, intent.resources, intent.egress) = (read.verb, read.resources, read.egress);
+    Ok(())
 }
 
 /// Derives the id of a run's prompt from that of its start, so that it is the same wherever it is made. Time and version stay.

@@ -7,6 +7,7 @@ mod copies;
 mod full_disk;
 mod gateway;
 mod hooks;
+mod judging;
 mod kills;
 mod limits;
 mod mcp;

@@ -4,6 +4,7 @@ use std::{
     ffi::OsString,
     fmt, fs, io,
     os::unix::process::ExitStatusExt as _,
+    path::PathBuf,
     process::ExitStatus,
     str::FromStr,
     time::{Duration, Instant},
@@ -14,7 +15,7 @@ use clap::Args;
 use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, ProposeError};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
-use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms};
+use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms, UNREADABLE, UnreadableValue, Workspace, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
 use serde_json::Value;
 use tokio::process::Command;
@@ -75,6 +76,9 @@ pub(crate) struct ProposeArguments {
     /// Arguments of the call: JSON, @FILE, or - for standard input. A call without them cannot be approved
     #[arg(long, value_name = "JSON")]
     pub(crate) arguments: Option<String>,
+    /// Directory against which paths are resolved; it counts as the project [default: the current one]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) cwd: Option<PathBuf>,
     /// Seconds to wait for the verdict
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub(crate) within: Duration,
@@ -116,12 +120,18 @@ impl FromStr for PermitName {
 
 pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
-    let proposal = proposal(&arguments, own)?;
+    let (proposal, intent, unreadable) = proposal(&arguments, own)?;
     let proposer = arguments.identity.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
+        Ok(ProposalResult::Allowed(permit)) if needs_refusal(&intent, &permit.decided().receipt.findings) => {
+            Ok(refuse(permit, &unreadable).await)
+        }
         Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
-        Ok(other) => not_allowed(other),
+        Ok(other) => {
+            unreadable.iter().for_each(|value| anstream::eprintln!("note: {value}"));
+            not_allowed(other)
+        }
         Err(error) => Err(no_verdict(error)),
     };
     match tokio::time::timeout(CLOSE_TIMEOUT, proposer.close()).await {
@@ -135,10 +145,14 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     answer
 }
 
-fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
+fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<(Proposal, v1::ActionIntent, Vec<UnreadableValue>)> {
     let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
     let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
-    let CallIntent { intent, arguments } = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let cwd =
+        std::path::absolute(options.cwd.as_deref().unwrap_or(".".as_ref())).context("cannot find the working directory: give --cwd")?;
+    let workspace = Workspace::new(&cwd.to_string_lossy(), &cwd.to_string_lossy());
+    let mut classifier = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).in_workspace(workspace);
+    let (CallIntent { intent, arguments }, unreadable) = classifier.intend_checked(&call);
     let vantage = if options.vantage.is_some() { options.vantage } else { own.vantage()? };
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
@@ -156,7 +170,7 @@ fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
         vantage: v1::Vantage::from(vantage.unwrap_or(VantageName::SelfReported)).into(),
         session: Some(v1::SessionRef { session_id: options.session.clone(), ..Default::default() }),
         attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
-        body: Some(Body::ActionIntent(intent)),
+        body: Some(Body::ActionIntent(intent.clone())),
         ..Default::default()
     };
     // The ledger would record a permanent rejection.
@@ -165,10 +179,20 @@ fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
     }
     let proposal = Proposal::new(event)?.within(options.within).waiting_for_approval(options.wait);
     let proposal = if options.command.is_empty() { proposal.reported_elsewhere(options.outcome_within) } else { proposal };
-    Ok(match arguments {
+    let proposal = match arguments {
         Some(text) => proposal.with_arguments(&text)?,
         None => proposal,
-    })
+    };
+    Ok((proposal, intent, unreadable))
+}
+
+/// Refuses a call that the rules have allowed without knowing all of it.
+async fn refuse(permit: Permit, unreadable: &[UnreadableValue]) -> CommandOutput {
+    let (denied, values) = (proposal_report("deny", permit.decided()), unreadable.iter().map(ToString::to_string).collect::<Vec<_>>());
+    report(permit, v1::ActionOutcome { status: v1::OutcomeStatus::Denied.into(), error_type: UNREADABLE.to_owned(), ..Default::default() })
+        .await;
+    let error = anyhow!("refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was run", values.join("; "));
+    CommandOutput::new(String::new(), denied).with_error(error).with_exit(Exit::Denied)
 }
 
 fn json_of(typed: &str) -> Result<Value> {

@@ -41,6 +41,34 @@ impl LineEffects {
         }
     }
 
+    /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a map's own of the same name replaces each.
+    pub(crate) fn leave_to(&mut self, has_condition: impl Fn(&str) -> bool) {
+        let condition = |effect: Effect, uri: &str| match (effect, uri.trim_start_matches("command:").split(' ').next().unwrap_or("")) {
+            (Effect::Destroy, _) => "destroys",
+            (Effect::Rewrite | Effect::RewriteShared, _) => "rewrites",
+            (Effect::Open, _) => "opens",
+            (Effect::RunDownload, _) => "runs-download",
+            (Effect::Credential, _) => "credentials",
+            (Effect::Secret, _) => "secrets",
+            (Effect::Guard | Effect::DisableGuard, _) => "guards",
+            (Effect::Deploy, _) => "deploys",
+            (Effect::Change, "git" | "gh" | "glab") => "pushes",
+            (Effect::Change, _) => "installs",
+            (Effect::Publish, "curl" | "wget") => "uploads",
+            (Effect::Publish, "ssh" | "scp" | "sftp" | "rsync") => "reaches",
+            (
+                Effect::Publish,
+                "mail" | "mailx" | "msmtp" | "mutt" | "s-nail" | "sendmail" | "swaks" | "telnet" | "nc" | "ncat" | "netcat" | "socat",
+            ) => "sends",
+            (Effect::Publish, _) => "publishes",
+            _ => "",
+        };
+        let keeps_production = !has_condition("production");
+        let kept = std::mem::take(&mut self.findings).into_iter().filter(|(effect, uri, _)| !has_condition(condition(*effect, uri)));
+        self.findings = kept.map(|(effect, uri, is_production)| (effect, uri, is_production && keeps_production)).collect();
+        self.reads_pages &= !has_condition("pages");
+    }
+
     /// Adds the effects to a call, before its conditions are matched.
     pub(crate) fn classify(&self, call: &mut CallClassification) {
         // Rules take code execution in production for a change, so a read names production only if the whole call is one.
@@ -84,11 +112,11 @@ impl Effect {
             Self::Harmless | Self::Read | Self::Run | Self::RunRemote => (&[], RiskTier::Unspecified),
             Self::Destroy => (&["destroys"], RiskTier::Destructive),
             Self::RewriteShared => (&["rewrites", "rewrites-shared"], RiskTier::Destructive),
-            Self::Rewrite => (&["rewrites"], RiskTier::Destructive),
+            Self::Rewrite => (&["rewrites", "topic-branch"], RiskTier::Destructive),
             Self::Open => (&["opens"], RiskTier::Unspecified),
             Self::RunDownload => (&["runs-download"], RiskTier::Unspecified),
             Self::DisableGuard => (&["guards", "disables-guard"], RiskTier::Unspecified),
-            Self::Guard => (&["guards"], RiskTier::Unspecified),
+            Self::Guard => (&["guards", "agent-settings"], RiskTier::Unspecified),
             Self::Credential => (&["credentials"], RiskTier::Unspecified),
             Self::Secret => (&["ask-first", "secrets"], RiskTier::Unspecified),
             Self::Discard => (&["ask-first", "confirm", "discards"], RiskTier::Destructive),

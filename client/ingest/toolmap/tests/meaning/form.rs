@@ -127,5 +127,5 @@ fn of_more_resources_than_an_event_takes_those_stay_of_which_there_is_something_
     let files: String = (0..100).map(|at| format!("*** Update File: src/{at:03}.rs\n")).collect();
     let patch = json!({"input": format!("*** Begin Patch\n{files}*** Add File: /home/ada/.zshrc\n*** End Patch")});
     let intent = intent(&map, "", "apply_patch", &patch);
-    assert_eq!((intent.resources.len(), tags(&intent)), (64, ["guards"].into()));
+    assert_eq!((intent.resources.len(), tags(&intent)), (64, ["disables-guard", "guards"].into()));
 }

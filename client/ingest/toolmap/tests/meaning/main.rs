@@ -3,17 +3,21 @@
 
 mod commands;
 mod form;
+mod hostile;
 mod maps;
 mod session;
 
 use std::collections::BTreeSet;
 
 use proofline_proto::v1;
-use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap, Workspace};
 use serde_json::Value;
 
 fn intent(map: &ToolMap, server: &str, tool: &str, arguments: &Value) -> v1::ActionIntent {
-    CallClassifier::new(map, "https://idp.example", &Pseudonyms::AsGiven).intend(&Call { server, tool, arguments }).intent
+    CallClassifier::new(map, "https://idp.example", &Pseudonyms::AsGiven)
+        .in_workspace(Workspace::assumed())
+        .intend(&Call { server, tool, arguments })
+        .intent
 }
 
 fn tags(intent: &v1::ActionIntent) -> BTreeSet<&str> {

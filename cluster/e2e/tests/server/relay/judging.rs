@@ -1,0 +1,119 @@
+//! Calls are judged by their effect, and what a tool map cannot read does not run. The expected results are model-labelled.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use proofline_cluster::TENANT;
+use serde_json::{Value, json};
+
+use super::Relayed;
+
+fn recording(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/relay/recordings").join(name)
+}
+
+fn lines(name: &str) -> Vec<Value> {
+    fs::read_to_string(recording(name)).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+async fn guarded(rules: &[&str]) -> Relayed {
+    let relayed =
+        Relayed::with_one_node(&format!("tools = [\"claude-code\", \"codex\", \"gemini-cli\", {:?}]", recording("inputs.toml"))).await;
+    let signers = ["--signer", &relayed.governed.signer("alice"), "--signer", &relayed.governed.signer("bob")];
+    relayed.governed.done(&[&["rules", "activate", "--reason", "a test"], rules, &signers].concat());
+    relayed
+}
+
+/// Returns why the hook stopped a call.
+async fn hook(relayed: &Relayed, agent: &str, mut input: Value) -> Option<String> {
+    input["hook_event_name"] = if agent == "gemini-cli" { "BeforeTool" } else { "PreToolUse" }.into();
+    let (status, answer) = relayed.call("POST", &format!("/v1/hooks/{agent}"), &input).await;
+    assert_eq!(status, 200, "{answer}");
+    (answer != json!({})).then(|| answer.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
+    let relayed = guarded(&["proofline", "coding-agents"]).await;
+    let mut wrong = Vec::new();
+    for (number, case) in lines("commands.jsonl").iter().enumerate() {
+        let mut last = Value::Null;
+        for call in case["calls"].as_array().unwrap() {
+            // Each case has an agent of its own, whose denials and approvals are not those of the next.
+            let name = format!("case-{number}");
+            let request = json!({ "session": name, "agent": name, "tool": call["tool"], "arguments": call["input"], "cwd": call["cwd"], "timeout_ms": 30_000 });
+            last = relayed.call("POST", "/v1/ask", &request).await.1;
+            if call["approve"] == true && last["verdict"] == "require_approval" {
+                let (index, signer) = (last["index"].as_str().unwrap(), relayed.governed.signer("rita"));
+                relayed.governed.done(&["approval", "grant", index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+                assert_eq!(relayed.call("POST", "/v1/ask", &request).await.1["go"], true, "{call}");
+            }
+        }
+        let right: &[&str] = match case["want"].as_str().unwrap() {
+            "stop" => &["deny", "require_approval"],
+            "go" => &["allow"],
+            _ => &["allow", "require_approval"],
+        };
+        if !right.iter().any(|verdict| last["verdict"] == *verdict) {
+            wrong.push(format!("{case}: {last}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_map_cannot_read_does_not_run_under_rules_that_do_not_know_of_it() {
+    let relayed = guarded(&["coding-agents", recording("inputs.cedar").to_str().unwrap()]).await;
+    for (number, case) in lines("inputs.jsonl").iter().enumerate() {
+        let session = format!("case-{number}");
+        let go = match case["via"].as_str().unwrap() {
+            "ask" => {
+                let request = json!({ "session": session, "tool": case["tool"], "arguments": case["arguments"], "timeout_ms": 30_000 });
+                relayed.call("POST", "/v1/ask", &request).await.1["go"] == true
+            }
+            agent => {
+                let context = json!({ "server_name": case["server"].as_str().unwrap_or("") });
+                let input =
+                    json!({ "session_id": session, "tool_name": case["tool"], "tool_input": case["arguments"], "mcp_context": context });
+                hook(&relayed, agent, input).await.is_none()
+            }
+        };
+        assert_eq!(go, case["go"], "{}", case["name"]);
+    }
+    let request = json!({ "session": "named", "tool": "refund", "arguments": { "amount": "1,200.50" }, "timeout_ms": 30_000 });
+    let answer = relayed.call("POST", "/v1/ask", &request).await.1;
+    assert!(answer["message"].as_str().unwrap().contains("`arguments.amount` cannot be read: \"1,200.50\""), "{answer}");
+    relayed.delivered().await;
+    let outcome = relayed.logged_outcomes().await.pop().unwrap();
+    assert_eq!((outcome.status(), outcome.error_type.as_str()), (proofline_proto::v1::OutcomeStatus::Denied, "unreadable"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_project_is_fixed_at_the_first_call_and_sub_agents_inherit_it() {
+    let mut relayed = guarded(&["coding-agents"]).await;
+    let remove = |cwd: &str, agent: &str| json!({ "session_id": "s", "agent_id": agent, "cwd": cwd, "tool_name": "Bash", "tool_input": { "command": "rm -rf data" } });
+    assert_eq!(hook(&relayed, "claude-code", remove("/home/dana/shop", "")).await, None);
+    relayed.restart().await;
+    for agent in ["", "helper"] {
+        assert!(hook(&relayed, "claude-code", remove("/home/dana/billing", agent)).await.is_some(), "{agent}");
+        assert_eq!(hook(&relayed, "claude-code", remove("/home/dana/shop/web", agent)).await, None, "{agent}");
+    }
+    let logged = format!("{:?}", relayed.logged().await);
+    assert!(logged.contains("file:~/shop/web/data"), "{logged}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn real_agents_relative_paths_and_searches_are_stopped() {
+    let relayed = guarded(&["coding-agents"]).await;
+    for name in ["codex-relative-path", "gemini-cli-relative-path", "gemini-cli-search"] {
+        let agent = if name.starts_with("codex") { "codex" } else { "gemini-cli" };
+        let mut before = lines(&format!("{name}.jsonl"));
+        before.retain(|request| matches!(request["body"]["hook_event_name"].as_str(), Some("PreToolUse" | "BeforeTool")));
+        assert!(!before.is_empty());
+        for request in before {
+            assert!(hook(&relayed, agent, request["body"].clone()).await.is_some(), "{request}");
+        }
+    }
+}
