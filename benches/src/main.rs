@@ -8,6 +8,7 @@ mod etcd;
 mod events;
 mod growing;
 mod grown;
+mod guard;
 mod hooks;
 mod immudb;
 mod latency;
@@ -137,6 +138,8 @@ enum Command {
     },
     /// Measure verdicts with and without stored content, a sustained load of payloads, and `session show`
     Content(content::ContentBench),
+    /// Measure how long tool maps and rules take for a coding agent's calls, what they stop, and how often they interrupt
+    Guard(guard::GuardBench),
     /// Measure the latency that the hook of a coding agent adds to a call
     Hooks {
         /// Directory for the databases
@@ -221,6 +224,7 @@ async fn main() -> Result<()> {
             Ok(())
         }
         Command::Content(bench) => bench.run().await,
+        Command::Guard(bench) => bench.run(),
         Command::Varied(load) => load.run().await,
         Command::Upkeep { entries, data } => upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await,
         Command::Relay { data, seconds } => {
