@@ -85,7 +85,7 @@ pub use rehearsal::Rehearsal;
 pub use renamed::*;
 pub use replay::{Divergence, Replay};
 pub use row_map::RowMap;
-pub use rules::{Consequence, ENGINE, Mode, Rule, RuleFault, RuleProblem, RuleSet};
+pub use rules::{Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet};
 pub use simulation::{RuleDifference, Simulation};
 pub use state::Ledger;
 pub use store::{Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};

@@ -9,6 +9,7 @@ mod attributes;
 mod check;
 mod fault;
 mod guard;
+mod literals;
 mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ pub(crate) use attributes::SCHEMA;
 use attributes::{ATTRIBUTES, Attribute};
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
+pub use literals::ImpossibleLiteral;
 
 use crate::act::ACTIONS;
 use crate::hash::{Hash, rule_set_digest};

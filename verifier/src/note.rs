@@ -29,7 +29,7 @@ pub enum NoteError {
     #[error("the note has more than {NOTE_SIGNATURES_MAX} signatures")]
     TooManySignatures,
     /// Not UTF-8, or with a control character other than newline.
-    #[error("the note is not plain UTF-8 text")]
+    #[error("the note is not plain UTF-8 text. If an editor or a mail program has changed its line ends to CRLF, change them back to LF")]
     NotText,
     /// No empty line between text and signatures, or nothing on one side of it, or no newline at the end.
     #[error("the note is not a text, an empty line and signature lines")]

@@ -35,7 +35,9 @@ pub enum PolicyError {
         bytes: usize,
     },
     /// Not UTF-8, or with a control character other than tab and newline, or without a newline at the end.
-    #[error("the policy is not UTF-8 text of lines that end with a newline")]
+    #[error(
+        "the policy is not UTF-8 text of lines that end with a newline: save it without a byte-order mark, with LF instead of CRLF, also after its last line"
+    )]
     NotText,
     /// A line is wrong.
     #[error("policy line {line}: {source}")]
@@ -319,7 +321,8 @@ impl Policy {
         }
         let text = std::str::from_utf8(bytes).map_err(|_| PolicyError::NotText)?;
         let is_forbidden = |it: char| it.is_ascii_control() && it != '\n' && it != '\t';
-        let lines = text.strip_suffix('\n').filter(|it| !it.contains(is_forbidden)).ok_or(PolicyError::NotText)?;
+        let lines =
+            text.strip_suffix('\n').filter(|it| !it.contains(is_forbidden) && !it.starts_with('\u{feff}')).ok_or(PolicyError::NotText)?;
         let mut draft = PolicyDraft::default();
         for (text, line) in lines.split('\n').zip(1..) {
             draft.add_line(text).map_err(|source| PolicyError::Line { line, source })?;

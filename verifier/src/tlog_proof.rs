@@ -28,7 +28,9 @@ pub enum TlogProofError {
         bytes: usize,
     },
     /// Another first line, or no UTF-8.
-    #[error("the first line is not {TLOG_PROOF_HEADER}")]
+    #[error(
+        "the first line is not {TLOG_PROOF_HEADER}. If an editor or a mail program has added a byte-order mark or CRLF line ends, remove them"
+    )]
     Header,
     /// The `extra` line is not canonical base64, or empty.
     #[error("the extra line is not canonical base64")]

@@ -1,5 +1,6 @@
 //! Arguments that several commands share. A command's own arguments are next to its code, in `command/`.
 
+mod call;
 mod collector;
 mod query;
 mod registry;
@@ -9,6 +10,7 @@ use std::{path::PathBuf, str::FromStr as _, time::Duration};
 
 use clap::{Args, ValueEnum};
 
+pub(crate) use call::{CallArguments, ClassifiedCall};
 pub(crate) use collector::{CollectorArguments, LaneArguments};
 pub(crate) use query::{DirectionName, FILTERS, FilterArguments, KeyArguments, ScopeArguments, VerdictName, WindowArguments, unix_ns};
 pub(crate) use registry::{PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer};
@@ -55,5 +57,7 @@ pub(crate) enum OutputFormat {
 }
 
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    u64::from_str(text).map(Duration::from_secs).map_err(|_| "expected a whole number of seconds".to_owned())
+    let with_unit = || Duration::try_from(text.parse::<jiff::SignedDuration>().ok()?).ok();
+    let duration = u64::from_str(text).ok().map(Duration::from_secs).or_else(with_unit);
+    duration.ok_or_else(|| "expected a whole number of seconds, or a duration such as 5m".to_owned())
 }

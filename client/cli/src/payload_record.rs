@@ -41,7 +41,7 @@ impl PayloadRecord {
 
     /// Reads every line of a file.
     pub(crate) fn read_all(path: &Path) -> Result<Vec<Self>> {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
         let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
         lines.map(|(place, line)| Self::parse(line).with_context(|| format!("{}, line {}", path.display(), place + 1))).collect()
     }

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use anyhow::{Context as _, Result, anyhow};
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
 /// An empty field counts as absent: forms send those too.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -55,12 +54,11 @@ impl QueryParams {
 
     /// Parses a time into Unix nanoseconds. A time without a zone is in UTC.
     pub(crate) fn time(&self, name: &str) -> Result<Option<u64>> {
-        let parse = |text: &str| {
-            let time = text.parse::<Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse::<DateTime>()?));
-            u64::try_from(time.ok()?.as_nanosecond()).ok().filter(|unix_ns| *unix_ns > 0)
-        };
         self.get(name)
-            .map(|text| parse(text).with_context(|| format!("the field \"{name}\" must be a time, such as 2026-07-01T02:00")))
+            .map(|text| {
+                proofline_views::clock::parse_time(text)
+                    .with_context(|| format!("the field \"{name}\" must be a time, such as 2026-07-01T02:00"))
+            })
             .transpose()
     }
 }

@@ -35,7 +35,10 @@ mod renamed;
 pub use proofline_proto::Reason;
 
 pub use error_kind::{ErrorKind, OperationError};
-pub use files::atomic_write::{IfExists, write_file};
+pub use files::{
+    atomic_write::{IfExists, write_file},
+    text::{read_text, read_text_from},
+};
 pub use renamed::*;
 
 // Every item is also available at the root.

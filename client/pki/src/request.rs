@@ -207,7 +207,8 @@ impl JoinRequest {
     pub fn read(path: &Path) -> Result<Self> {
         let shown_path = || path.display().to_string();
         ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be a request", shown_path());
-        let request: Self = serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not a request", shown_path()))?;
+        let request: Self =
+            serde_json::from_str(&proofline_client::read_text(path)?).with_context(|| format!("{} is not a request", shown_path()))?;
         ensure!(request.schema == SCHEMA, "{} is not a request of the form {SCHEMA}", shown_path());
         Ok(request)
     }

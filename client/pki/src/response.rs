@@ -84,8 +84,8 @@ impl JoinResponse {
     pub fn read(path: &Path) -> Result<(Self, Fingerprint)> {
         let shown_path = || path.display().to_string();
         ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be an answer", shown_path());
-        let answer: Self =
-            serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not an answer to a request", shown_path()))?;
+        let answer: Self = serde_json::from_str(&proofline_client::read_text(path)?)
+            .with_context(|| format!("{} is not an answer to a request", shown_path()))?;
         ensure!(answer.schema == SCHEMA, "{} is not an answer of the form {SCHEMA}", shown_path());
         let fingerprint = answer.fingerprint()?;
         Ok((answer, fingerprint))

@@ -30,11 +30,25 @@ def test_only_what_is_allowed_runs_and_has_its_outcome():
             remove()
     assert ran == [7]
     asked, denied = relay.questions
-    assert (asked["tool"], asked["arguments"], asked["session"]) == ("refund", {"customer": 7}, "run-1")
+    assert (asked["tool"], asked["arguments"], asked["session"]) == ("refund", {"customer": 7, "amount": 5}, "run-1")
     assert denied["session"] == "run-2"
     assert relay.outcomes[asked["id"]]["status"] == "succeeded"
     assert relay.outcomes[asked["id"]]["result"] == {"refund": 5}
     assert denied["id"] not in relay.outcomes
+
+
+def test_keyword_arguments_are_sent_under_their_own_names():
+    with Double() as relay:
+
+        @guarded(session="run-1", relay=relay.client())
+        def refund(customer, /, *notes, **options):
+            return None
+
+        refund(7, amount=1200)
+        refund(7, "late", customer=8)
+    plain, repeated = (question["arguments"] for question in relay.questions)
+    assert plain == {"customer": 7, "amount": 1200}
+    assert repeated == {"customer": 7, "notes": ["late"], "options": {"customer": 8}}
 
 
 def test_what_fails_is_reported_and_raised():

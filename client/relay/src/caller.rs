@@ -45,7 +45,7 @@ impl RequestOrigin {
                 "the request has no token: send `Authorization: Bearer TOKEN`, or set PROOFLINE_TOKEN_FILE for the client library"
                     .to_owned()
             }
-            Self::User(user) => format!("no [[caller]] of the configuration has this token, or is the user {user}"),
+            Self::User(user) => format!("the request has no token, and no [[caller]] of the configuration is the user {user}"),
         };
         ApiError::new(ErrorCode::UnknownCaller, how)
     }
@@ -73,8 +73,10 @@ impl CallerRegistry {
     pub(crate) fn find(&self, authorization: Option<&str>, origin: RequestOrigin) -> Result<Caller, ApiError> {
         let found = match (authorization, origin) {
             (Some(header), _) => {
-                let token = header.strip_prefix("Bearer ").unwrap_or_default().trim();
-                self.by_token.get(&<[u8; 32]>::from(Sha256::digest(token)))
+                let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+                let caller = bearer.and_then(|(_, token)| self.by_token.get(&<[u8; 32]>::from(Sha256::digest(token.trim()))));
+                let message = "the token is unknown: send `Bearer`, then the content of the `token_file` of a [[caller]]";
+                return caller.cloned().ok_or_else(|| ApiError::new(ErrorCode::UnknownCaller, message));
             }
             (None, RequestOrigin::User(user)) => self.by_user.get(&user),
             (None, RequestOrigin::Network) => None,
@@ -86,7 +88,7 @@ impl CallerRegistry {
 pub(crate) fn token(file: &Path) -> Result<String> {
     let mode = fs::metadata(file)?.permissions().mode();
     ensure!(mode & 0o077 == 0, "other users can read it: run chmod 600");
-    let token = fs::read_to_string(file)?.trim().to_owned();
+    let token = proofline_client::read_text(file)?.trim().to_owned();
     ensure!(token.len() >= TOKEN_BYTES_MIN, "the token is shorter than {TOKEN_BYTES_MIN} characters: make one with `openssl rand -hex 32`");
     Ok(token)
 }

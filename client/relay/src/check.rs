@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use proofline_client::{KeyFile, TenantKeys, has_address};
 
 use crate::{
-    config::{Config, ContentLevel, TenantConfig, redactor},
+    config::{Config, ContentLevel, TenantConfig, redactor, tools},
     directory::tenant_path,
 };
 
@@ -16,6 +16,8 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for tenant in &config.tenants {
         redactor(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
+        let map = tools(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
+        notes.extend(map.warnings().iter().map(|warning| format!("warning: tenant {:?}: in a tool map, {warning}.", tenant.id)));
         notes.extend(content_note(tenant));
         let keys = TenantKeys::of_profile(&tenant.profile).with_own_directory(&tenant_path(&config.data_dir, &tenant.id));
         match keys.report(&tenant.id) {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    io,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -282,7 +282,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`].
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = fs::read_to_string(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+        let text = proofline_client::read_text(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
         let mut config: Self =
             toml::from_str(&text).map_err(|source| ConfigError::Form { path: path.to_owned(), source: Box::new(source) })?;
         config.resolve_paths(path.parent().unwrap_or(Path::new("")));
@@ -367,7 +367,7 @@ impl Config {
 pub(crate) fn redactor(config: &TenantConfig) -> Result<Redactor> {
     config.secret_patterns.iter().try_fold(Redactor::default(), |redactor, path| {
         let context = || format!("cannot read the secret patterns in {}", path.display());
-        redactor.with_patterns(&fs::read_to_string(path).with_context(context)?).with_context(context)
+        redactor.with_patterns(&proofline_client::read_text(path).with_context(context)?).with_context(context)
     })
 }
 
@@ -379,7 +379,9 @@ pub(crate) fn tools(config: &TenantConfig) -> Result<ToolMap> {
 fn tool_map(name: &str) -> Result<ToolMap> {
     match ToolMap::shipped(name) {
         Some(map) => Ok(map),
-        None => fs::read_to_string(name).with_context(|| name.to_owned())?.parse().with_context(|| format!("{name} is not a tool map")),
+        None => {
+            proofline_client::read_text(name).with_context(|| name.to_owned())?.parse().with_context(|| format!("{name} is not a tool map"))
+        }
     }
 }
 

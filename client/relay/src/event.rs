@@ -1,7 +1,7 @@
 //! Converts callers' requests into ledger events.
 
 use proofline_client::{Content, ExceededLimit, exceeded_limit};
-use proofline_ledger::misformed;
+use proofline_ledger::{limits::ID_BYTES_MAX, misformed};
 use proofline_proto::{
     clock,
     v1::{self, event::Body},
@@ -171,7 +171,12 @@ fn check_form(event: &v1::Event) -> Result<(), ApiError> {
         None => Ok(()),
         Some(part) => {
             let (field, should) = part.split_once(": ").unwrap_or((part, "malformed"));
-            Err(ApiError::invalid(field, should))
+            let limit = if should.starts_with("an id") {
+                format!(". An id has 1 to {ID_BYTES_MAX} bytes, and no control character")
+            } else {
+                String::new()
+            };
+            Err(ApiError::invalid(field, format!("`{field}`: expected {should}{limit}")))
         }
     }
 }

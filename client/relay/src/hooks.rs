@@ -67,8 +67,19 @@ async fn by_path(
 }
 
 async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: RequestOrigin, body: Body) -> Response<Body> {
-    let ((agent, moment, call), body) = match ReportBody::read(body).await.and_then(|body| Ok((parse_hook(agent, &body.json)?, body))) {
-        Ok(heard) => heard,
+    let Some(agent) = CodingAgent::named(agent) else {
+        return ApiError::new(ErrorCode::NotFound, format!("there are no hooks for {agent:?}")).into_denial();
+    };
+    // With another status than 200, some agents would run the call.
+    let deny = |why: &str| response(StatusCode::OK, &agent.denial(why));
+    let deny_unreadable = |problem: ApiError| deny(&format!("Proofline cannot read this call, so it may not run: {}", problem.message));
+    let body = match ReportBody::read(body).await {
+        Ok(body) => body,
+        Err(problem) => return deny_unreadable(problem),
+    };
+    let (moment, call) = match parse_hook(agent, &body.json) {
+        Ok(parsed) => parsed,
+        Err(problem) if agent.may_precede_call(&body.json) => return deny_unreadable(problem),
         Err(problem) => return problem.into_denial(),
     };
     match moment {
@@ -83,13 +94,11 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
                 }
                 before_call(agent, call, &caller, &tenant).await
             };
-            let said = match asking.await {
-                Ok(answer) if answer.go => json!({}),
-                Ok(answer) => agent.denial(&denial_message(&answer)),
-                // With another status, some agents would run the call.
-                Err(problem) => agent.denial(&format!("Proofline: {}", problem.message)),
-            };
-            response(StatusCode::OK, &said)
+            match asking.await {
+                Ok(answer) if answer.go => response(StatusCode::OK, &json!({})),
+                Ok(answer) => deny(&denial_message(&answer)),
+                Err(problem) => deny(&format!("Proofline: {}", problem.message)),
+            }
         }
         HookPhase::Prompt | HookPhase::After => {
             let reporting = async {
@@ -107,8 +116,7 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
     }
 }
 
-fn parse_hook(agent: &str, body: &[u8]) -> Result<(CodingAgent, HookPhase, HookInput), ApiError> {
-    let agent = CodingAgent::named(agent).ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("there are no hooks for {agent:?}")))?;
+fn parse_hook(agent: CodingAgent, body: &[u8]) -> Result<(HookPhase, HookInput), ApiError> {
     let mut call: HookInput = read(body)?;
     let moment = agent.phase(&call.hook_event_name);
     let moment = moment.ok_or_else(|| {
@@ -121,7 +129,7 @@ fn parse_hook(agent: &str, body: &[u8]) -> Result<(CodingAgent, HookPhase, HookI
     if let Some(arguments) = call.tool_input.as_object_mut().filter(|it| it.contains_key("command")) {
         arguments.remove("description");
     }
-    Ok((agent, moment, call))
+    Ok((moment, call))
 }
 
 /// The ids of a hooked call.

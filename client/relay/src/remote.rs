@@ -46,7 +46,7 @@ impl RelayClient {
         let http = if arguments.relay.starts_with("https://") { http } else { http.tls_certs_only([]) };
         let token = match (std::env::var("PROOFLINE_TOKEN"), &arguments.token_file) {
             (Ok(token), _) if !token.is_empty() => Some(token),
-            (_, Some(file)) => Some(std::fs::read_to_string(file).with_context(|| file.display().to_string())?.trim().to_owned()),
+            (_, Some(file)) => Some(proofline_client::read_text(file).with_context(|| file.display().to_string())?.trim().to_owned()),
             (_, None) => None,
         };
         Ok(Self { http: http.build()?, base, token })

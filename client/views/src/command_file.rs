@@ -44,7 +44,7 @@ impl CommandFile {
     pub fn read(path: &Path) -> Result<Self> {
         let length = fs::metadata(path).with_context(|| path.display().to_string())?.len();
         ensure!(length <= FILE_BYTES_MAX, "{} is too long to be a command", path.display());
-        Self::parse(&fs::read(path)?).with_context(|| path.display().to_string())
+        Self::parse(proofline_client::read_text(path)?.as_bytes()).with_context(|| path.display().to_string())
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Self> {

@@ -87,6 +87,7 @@ documents! {
     "proofline.rule-check/v1" => report::rules::RuleCheck,
     "proofline.rule-schema/v1" => report::rules::RuleSchema,
     "proofline.rule-simulation/v1" => rules::simulation::SimulationResult,
+    "proofline.rule-explanation/v1" => report::rules::CallExplanation,
     "proofline.rule-test/v1" => report::rules::RuleTest,
     "proofline.rule/v1" => rules::RuleDetail,
     "proofline.rules/v1" => rules::ActivatedRules,

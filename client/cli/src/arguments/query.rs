@@ -61,7 +61,7 @@ pub(crate) struct ScopeArguments {
     /// Follow only keys of this kind, repeatable
     #[arg(long, value_enum, value_name = "KIND", help_heading = SCOPE)]
     pub(crate) kind: Vec<KindName>,
-    /// Start at this entry index, or at this time of commit (RFC 3339)
+    /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) from: Option<WindowBound>,
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
@@ -78,7 +78,7 @@ pub(crate) struct FilterArguments {
     /// Show only entries with this verdict
     #[arg(long, value_enum, help_heading = FILTERS)]
     pub(crate) verdict: Option<VerdictName>,
-    /// Show only what happened at this time (RFC 3339) or later, by the collector's clock
+    /// Show only what happened at this time (RFC 3339, a date, yesterday, 24h) or later, by the collector's clock
     #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     pub(crate) happened_from: Option<u64>,
     /// Show only what happened before this time, by the collector's clock
@@ -97,7 +97,7 @@ pub(crate) enum DirectionName {
 /// Window and purpose of a query.
 #[derive(Debug, Args)]
 pub(crate) struct WindowArguments {
-    /// Start at this entry index, or at this time of commit (RFC 3339)
+    /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) from: Option<WindowBound>,
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
@@ -165,9 +165,9 @@ impl VerdictName {
     }
 }
 
-/// Parses an RFC 3339 time into nanoseconds since the Unix epoch.
+/// Parses a time into nanoseconds since the Unix epoch.
 pub(crate) fn unix_ns(text: &str) -> Result<u64, &'static str> {
-    views::clock::parse_time(text).ok_or("expected an RFC 3339 time, such as 2026-07-01T00:00:00Z")
+    views::clock::parse_time(text).ok_or("expected a time, such as 2026-07-01T00:00:00Z, 2026-07-01, yesterday or 24h")
 }
 
 impl From<WindowArguments> for Window {

@@ -1,6 +1,6 @@
 //! The tool maps that a command reads.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
@@ -28,8 +28,10 @@ fn read(given: &PathBuf) -> Result<ToolMap> {
         let names: Vec<_> = ToolMap::shipped_names().collect();
         bail!("{} is neither a file nor a shipped map: {}", given.display(), names.join(", "));
     }
-    let text = fs::read_to_string(given).with_context(|| given.display().to_string())?;
-    text.parse().with_context(|| format!("{} is not a tool map", given.display()))
+    let text = proofline_client::read_text(given).with_context(|| given.display().to_string())?;
+    let map: ToolMap = text.parse().with_context(|| format!("{} is not a tool map", given.display()))?;
+    map.warnings().iter().for_each(|warning| anstream::eprintln!("warning: {}: {warning}", given.display()));
+    Ok(map)
 }
 
 #[cfg(test)]

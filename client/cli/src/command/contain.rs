@@ -229,11 +229,17 @@ async fn unknown_target_warning(target: &v1::Target, connection: &Connection) ->
             (!agents.iter().any(|it| is_it(&it.agent_id)))
                 .then_some("no agent with this id is registered, or in the log yet. Check that it is spelled right\n")
         }
+        v1::TargetKind::Server => {
+            let servers = views::registry::servers(tenant_id, connection).await.ok()?.value.servers;
+            (!servers.iter().any(|server| server.0.server_id == *id)).then_some(
+                "no server with this id is registered, or in the log yet. Check its spelling and case with `proofline agent server list`\n",
+            )
+        }
         v1::TargetKind::Tenant if tenant_id != "*" => {
             let is_unknown = connection.client.sessions(tenant_id, 1).await.ok()?.0.is_empty();
             is_unknown.then_some("this tenant has no sessions in the log yet. Check that it is spelled right\n")
         }
-        v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Server | v1::TargetKind::Unspecified => None,
+        v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Unspecified => None,
     }
 }
 

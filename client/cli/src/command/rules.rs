@@ -1,5 +1,6 @@
 //! `proofline rules`
 
+mod explain;
 pub(super) mod pack;
 mod scenario;
 mod show;
@@ -12,7 +13,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proofline_ledger::{ENGINE, RuleSet};
+use proofline_ledger::{ENGINE, ImpossibleLiteral, RuleSet};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
 use proofline_views::{
@@ -65,6 +66,11 @@ pub(crate) enum RulesCommand {
         #[arg(required = true)]
         scenarios: Vec<PathBuf>,
     },
+    /// Show how tool maps read one call and how rules judge it, without recording it
+    #[command(
+        after_help = "Example:\n  proofline rules explain proofline coding-agents --tools claude-code --tool Bash --arguments '{\"command\": \"git reset --hard\"}'"
+    )]
+    Explain(explain::ExplainArguments),
     /// Apply a rule set to past events, and show the findings it would add and remove
     #[command(after_help = "Example:\n  proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
     Simulate(SimulateArguments),
@@ -134,6 +140,7 @@ pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<
     match command {
         RulesCommand::Check { file, denies_everything } => check(&file, denies_everything),
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
+        RulesCommand::Explain(it) => explain::run(&it, connect).await,
         RulesCommand::Schema => Ok(CommandOutput::new(RuleSet::schema().to_owned(), RuleSchema { schema_text: RuleSet::schema() })),
         RulesCommand::Simulate(it) => simulate::run(&it, &connect()?).await,
         RulesCommand::Activate(it) => activate(it, &connect()?).await,
@@ -153,7 +160,7 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
     let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
-    let answer = CommandOutput::new(text + &address_warnings(&set), RuleCheck::valid(&set));
+    let answer = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
         return Ok(answer.with_error(anyhow::anyhow!(
             "the set denies every event, even the most harmless one. If that is intended, give --denies-everything"
@@ -162,7 +169,7 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     Ok(answer)
 }
 
-fn address_warnings(set: &RuleSet) -> String {
+fn warnings(set: &RuleSet) -> String {
     let warning = |found: &views::report::rules::AddressInRules| {
         format!(
             "warning: line {} has the e-mail address {}. Events have a pseudonym in its place, so a comparison never matches, and activating \
@@ -171,7 +178,10 @@ fn address_warnings(set: &RuleSet) -> String {
             escape(&found.address)
         )
     };
-    views::report::rules::AddressInRules::find(set.text()).iter().map(warning).collect()
+    let literals = set.impossible_literals().into_iter().map(|ImpossibleLiteral { rule, fact, literal, hint, .. }| {
+        format!("warning: {}\n", escape(&format!("rule {rule}: `{fact}` is never \"{literal}\": {hint}")))
+    });
+    views::report::rules::AddressInRules::find(set.text()).iter().map(warning).chain(literals).collect()
 }
 
 fn row(rule: &RuleSummary) -> [String; 5] {
@@ -184,7 +194,7 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
     if set.denies_everything() && !arguments.denies_everything {
         bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
     }
-    anstream::eprint!("{}", address_warnings(&set));
+    anstream::eprint!("{}", warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {

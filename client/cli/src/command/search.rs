@@ -36,7 +36,7 @@ pub(crate) struct SearchArguments {
     /// Tenant
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: String,
-    /// Start at this time of commit (RFC 3339) [default: a week before the end]
+    /// Start at this time of commit (RFC 3339, a date, yesterday, 24h) [default: a week before the end]
     #[arg(long, value_name = "TIME", value_parser = unix_ns)]
     from: Option<u64>,
     /// Stop before this time of commit [default: now]

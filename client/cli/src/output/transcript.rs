@@ -87,7 +87,6 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
     };
     let caveats: String = content.caveats().iter().map(|caveat| format!(" ({caveat})")).collect();
     let mut block = format!("  {label}{caveats}:{}\n", if shown.is_empty() { " empty" } else { "" });
-    // Unlike `escape`, this leaves a backslash as it was typed.
     block.extend(shown.split_terminator('\n').map(|line| format!("  │ {}\n", escape_json(&line.replace('\t', "    ")))));
     if left_out > 0 {
         block += &format!("  … {} more characters; `proofline review action` shows all\n", words::grouped(left_out as u64));

@@ -5,7 +5,12 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::Deserialize;
 
-use crate::{condition::Condition, name, program::ProgramTable, spec::ToolSpec};
+use crate::{
+    condition::Condition,
+    name,
+    program::{ProgramTable, program_name},
+    spec::ToolSpec,
+};
 
 /// What shell commands do.
 const PROGRAMS: &str = include_str!("../../../rules/tools/programs.toml");
@@ -37,6 +42,8 @@ pub struct ToolMap {
     pub(crate) when: BTreeMap<String, Condition>,
     #[serde(default)]
     pub(crate) program: ProgramTable,
+    #[serde(skip)]
+    warnings: Vec<String>,
 }
 
 /// The tools of one server.
@@ -75,6 +82,10 @@ impl ToolMap {
     /// what it says of a program is added.
     #[must_use]
     pub fn with(mut self, later: Self) -> Self {
+        self.warnings.extend(later.impossible_names());
+        self.warnings.extend(later.warnings);
+        self.warnings.sort();
+        self.warnings.dedup();
         for (tool, spec) in later.tool {
             match name::without_server(&tool) {
                 Some((server, tool)) => self.server.entry(name::normalize(server)).or_default().tool.insert(tool.to_owned(), spec),
@@ -89,10 +100,49 @@ impl ToolMap {
         self
     }
 
+    /// Returns a sentence for each name in the map that no call can have.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    fn impossible_names(&self) -> Vec<String> {
+        let of_servers = || self.server.values().flat_map(|server| server.tool.keys());
+        let prefixed = self.server.keys().filter(|name| name.starts_with("mcp__"));
+        let prefixed = prefixed.chain(of_servers().filter(|name| name::without_server(name).is_some()));
+        let prefixed = prefixed.map(|name| format!("{name:?} never matches: for `mcp__SERVER__TOOL`, write [server.SERVER.tool.TOOL]"));
+        let patterns = self.tool.keys().chain(of_servers()).filter(|name| name.contains(['*', '|']));
+        let patterns = patterns.map(|name| format!("the tool {name:?} never matches: a name is no pattern, so list each tool"));
+        let programs = self.program.names().filter(|name| name.contains(' ') || program_name(name) != *name);
+        let programs =
+            programs.map(|name| format!("the program {name:?} never matches: write its name without directory, suffix or subcommand"));
+        prefixed.chain(patterns).chain(programs).collect()
+    }
+
     /// Finds a tool: the server's own, else the one of that name on whatever server.
     pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
         let (of, named) = name::split(server, tool);
         let own = self.server.get(&name::normalize(of)).and_then(|it| it.tool.get(named));
         own.or_else(|| self.tool.get(tool)).or_else(|| self.tool.get(named))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_no_call_can_have_are_reported_once() {
+        let wrong = [
+            "[server.mcp__shop.tool.wire]",
+            "[server.shop.tool.mcp__shop__wire]",
+            "[tool.'delete_*']",
+            "[program.'git push']",
+            "[program.'/bin/x']",
+        ];
+        for text in wrong {
+            assert_eq!(ToolMap::shipped("codex").unwrap().with(text.parse().unwrap()).warnings().len(), 1, "{text}");
+        }
+        assert!("[tool.mcp__shop__wire]".parse::<ToolMap>().unwrap().warnings().is_empty());
     }
 }

@@ -163,6 +163,10 @@ impl ProgramTable {
         }
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Finds a program by its [`program_name`], also with a version or a file system after it, as in `python3.12` and `mkfs.ext4`.
     pub(crate) fn find(&self, name: &str) -> Option<&ProgramSpec> {
         let without_version = || self.0.get(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'));

@@ -130,7 +130,12 @@ pub fn read_key_with(
     if is_locked(&pem) {
         pem = unlock_key(&pem, &passphrase()?)?;
     }
-    SigningKey::from_pkcs8_pem(&pem).map_err(|source| KeyFileError::Form { path: path.to_owned(), source })
+    SigningKey::from_pkcs8_pem(trim_pem(&pem)).map_err(|source| KeyFileError::Form { path: path.to_owned(), source })
+}
+
+/// Removes what an editor may have added around a key, without copying it.
+fn trim_pem(pem: &str) -> &str {
+    pem.trim_start_matches('\u{feff}').trim()
 }
 
 const LOCKED: &str = "ENCRYPTED PRIVATE KEY";
@@ -146,7 +151,7 @@ pub fn is_locked(pem: &str) -> bool {
 /// # Errors
 /// [`KeyFileError::Passphrase`] when `pem` is not a key.
 pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
-    let (_, plain) = pkcs8::SecretDocument::from_pem(pem).map_err(|_| KeyFileError::Passphrase)?;
+    let (_, plain) = pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
     let key = pkcs8::PrivateKeyInfoRef::try_from(plain.as_bytes()).map_err(|_| KeyFileError::Passphrase)?;
     let locked = key.encrypt(passphrase).map_err(|_| KeyFileError::Passphrase)?;
     locked.to_pem(LOCKED, pkcs8::LineEnding::LF).map_err(|_| KeyFileError::Passphrase)
@@ -157,7 +162,7 @@ pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFil
 /// # Errors
 /// [`KeyFileError::Passphrase`].
 pub fn unlock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
-    let (_, locked) = pkcs8::SecretDocument::from_pem(pem).map_err(|_| KeyFileError::Passphrase)?;
+    let (_, locked) = pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
     let key = pkcs8::EncryptedPrivateKeyInfoRef::try_from(locked.as_bytes()).map_err(|_| KeyFileError::Passphrase)?;
     let plain = key.decrypt(passphrase).map_err(|_| KeyFileError::Passphrase)?;
     plain.to_pem("PRIVATE KEY", pkcs8::LineEnding::LF).map_err(|_| KeyFileError::Passphrase)

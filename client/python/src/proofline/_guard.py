@@ -13,6 +13,23 @@ from ._relay import Permit, Relay, shared
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 
+def _arguments(bound: inspect.BoundArguments) -> dict[str, Any]:
+    """Return what the function will see: defaults included, and `**kwargs` under their own names."""
+    bound.apply_defaults()
+    named: dict[str, Any] = {}
+    keywords: dict[str, Any] = {}
+    for name, value in bound.arguments.items():
+        kind = bound.signature.parameters[name].kind
+        if kind is inspect.Parameter.VAR_KEYWORD:
+            keywords = value
+            # A keyword may repeat the name of a positional-only parameter, and must not hide it.
+            if not keywords.keys().isdisjoint(named):
+                keywords = {name: value}
+        elif name not in ("self", "cls") and (kind is not inspect.Parameter.VAR_POSITIONAL or value):
+            named[name] = value
+    return {**named, **keywords}
+
+
 def guarded(
     *,
     session: str | Callable[[], str],
@@ -32,8 +49,7 @@ def guarded(
         name = tool or function.__name__
 
         def permit(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Permit:
-            bound = signature.bind(*args, **kwargs)
-            arguments = {key: value for key, value in bound.arguments.items() if key not in ("self", "cls")}
+            arguments = _arguments(signature.bind(*args, **kwargs))
             run = session() if callable(session) else session
             asked = prompt() if callable(prompt) else prompt
             return (relay or shared()).ask(name, arguments, session=run, prompt=asked, **options)

@@ -13,7 +13,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value};
 
-use super::dialect::{CodingAgent, HookPhase};
+use super::dialect::CodingAgent;
 use crate::remote::{RelayClient, RemoteArguments};
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
@@ -48,7 +48,7 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-            ExitCode::from(if only_reports(arguments.agent, &input) { EXIT_WARN } else { EXIT_BLOCK })
+            ExitCode::from(if arguments.agent.may_precede_call(&input) { EXIT_BLOCK } else { EXIT_WARN })
         }
     }
 }
@@ -62,11 +62,4 @@ async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
     ensure!(status.is_success(), "{}", said.get("message").and_then(Value::as_str).unwrap_or(status.as_str()));
     let mut output = io::stdout().lock();
     output.write_all(&answer).and_then(|()| output.flush()).context("standard output")
-}
-
-/// Tells whether the hook reports a prompt or an outcome. One that cannot be read may come before a call.
-fn only_reports(agent: CodingAgent, input: &[u8]) -> bool {
-    let input: Option<Map<String, Value>> = serde_json::from_slice(input).ok();
-    let event = input.as_ref().and_then(|it| it.get("hook_event_name")?.as_str());
-    matches!(event.and_then(|event| agent.phase(event)), Some(HookPhase::Prompt | HookPhase::After))
 }

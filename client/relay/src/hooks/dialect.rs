@@ -92,6 +92,14 @@ impl CodingAgent {
         }
     }
 
+    /// Returns whether input that cannot be parsed may be that of a hook before a call: it names that event anywhere, or no event at all.
+    pub(super) fn may_precede_call(self, input: &[u8]) -> bool {
+        let input = String::from_utf8_lossy(input);
+        let values = input.split("\"hook_event_name\"").skip(1).map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
+        let events: Vec<_> = values.flatten().collect();
+        events.is_empty() || events.iter().any(|event| self.phase(event) == Some(HookPhase::Before))
+    }
+
     /// Returns the answer that stops a call.
     pub(super) fn denial(self, why: &str) -> Value {
         match self {

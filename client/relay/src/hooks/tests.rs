@@ -37,7 +37,9 @@ fn with(mut input: Value, more: &Value) -> Value {
 }
 
 fn hear(agent: &str, input: &Value) -> (CodingAgent, HookPhase, HookInput) {
-    parse_hook(agent, input.to_string().as_bytes()).unwrap()
+    let agent = CodingAgent::named(agent).unwrap();
+    let (phase, call) = parse_hook(agent, input.to_string().as_bytes()).unwrap();
+    (agent, phase, call)
 }
 
 fn names(agent: &str, input: &Value) -> CallIds {
@@ -139,7 +141,7 @@ async fn post(path: &str, body: String) -> (StatusCode, Value) {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_denied_and_what_cannot_be_read_is_an_error() {
+async fn a_call_that_cannot_be_read_or_asked_is_denied_and_an_unreadable_report_is_an_error() {
     for path in ["/v1/hooks/claude-code", "/hooks/nobody-has-this-token/claude-code"] {
         let (status, said) = post(path, claude_code("PreToolUse").to_string()).await;
         assert_eq!((status, &said["hookSpecificOutput"]["permissionDecision"]), (StatusCode::OK, &"deny".into()), "{said}");
@@ -148,9 +150,14 @@ async fn what_cannot_be_asked_is_denied_and_what_cannot_be_read_is_an_error() {
     let (status, said) = post("/v1/hooks/gemini-cli", gemini_cli("BeforeTool").to_string()).await;
     assert_eq!((status, &said["decision"]), (StatusCode::OK, &"deny".into()), "{said}");
 
+    let nested = format!(r#"{{"tool_input": {{"hook_event_name": "Stop", "a": {}, "hook_event_name": "PreToolUse"}}"#, "[".repeat(200));
+    for body in ["nothing".to_owned(), r#"{"hook_event_name": "PreToolUse"}"#.to_owned(), nested, "1".repeat(BODY_BYTES_MAX + 1)] {
+        let (status, said) = post("/v1/hooks/codex", body).await;
+        assert_eq!((status, &said["hookSpecificOutput"]["permissionDecision"]), (StatusCode::OK, &"deny".into()), "{said}");
+    }
+
     let cases = [
-        ("/v1/hooks/codex", "nothing".to_owned(), StatusCode::BAD_REQUEST, "body"),
-        ("/v1/hooks/codex", r#"{"hook_event_name": "PreToolUse", "tool_name": "Bash"}"#.to_owned(), StatusCode::BAD_REQUEST, "session_id"),
+        ("/v1/hooks/codex", r#"{"hook_event_name": "PostToolUse", "tool_name": "Bash"}"#.to_owned(), StatusCode::BAD_REQUEST, "session_id"),
         ("/v1/hooks/codex", codex("Stop").to_string(), StatusCode::BAD_REQUEST, "hook_event_name"),
         ("/v1/hooks/nobody", codex("PreToolUse").to_string(), StatusCode::NOT_FOUND, ""),
     ];

@@ -1,6 +1,6 @@
 //! A cache of an issuer's public keys (JWKS). They are fetched on first use, and again when a token names an unknown key.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use jsonwebtoken::jwk::{Jwk, JwkSet};
@@ -88,7 +88,7 @@ impl JwksCache {
     async fn read(&self) -> Result<JwkSet> {
         match &self.source {
             JwksSource::File(path) => {
-                let text = fs::read_to_string(path).with_context(|| path.clone())?;
+                let text = proofline_client::read_text(path).with_context(|| path.clone())?;
                 serde_json::from_str(&text).with_context(|| format!("{path} is not a JWK set"))
             }
             JwksSource::Address(address) => self.get(address).await,

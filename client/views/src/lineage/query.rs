@@ -25,7 +25,7 @@ impl FromStr for WindowBound {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bound = text.parse().map(Self::Index).ok().or_else(|| crate::clock::parse_time(text).map(Self::UnixNs));
-        bound.ok_or("expected an entry index or an RFC 3339 time, such as 2026-07-01T00:00:00Z")
+        bound.ok_or("expected an entry index or a time, such as 2026-07-01T00:00:00Z, 2026-07-01, yesterday or 24h")
     }
 }
 

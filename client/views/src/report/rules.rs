@@ -1,10 +1,11 @@
 //! The results of checking and testing rules offline.
 
-use proofline_ledger::{ENGINE, RuleProblem, RuleSet};
+use proofline_ledger::{ENGINE, ImpossibleLiteral, RuleProblem, RuleSet};
+use proofline_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::rules::RuleSummary;
+use crate::{Proto, rules::RuleSummary};
 
 /// A valid rule set, or the problems of an invalid one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -21,6 +22,9 @@ pub enum RuleCheck {
         /// The e-mail addresses in the text. Events have pseudonyms in their place, so a comparison with one never matches.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         addresses: Vec<AddressInRules>,
+        /// The texts in the rules that no event can match.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        impossible_literals: Vec<LiteralInRules>,
     },
     Invalid {
         problems: Vec<ProblemReport>,
@@ -47,6 +51,22 @@ pub struct AddressInRules {
     pub address: String,
 }
 
+/// A text in a rule that the fact it is compared with never has.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LiteralInRules {
+    rule: String,
+    fact: String,
+    literal: String,
+    /// What to write instead.
+    hint: String,
+}
+
+impl From<ImpossibleLiteral> for LiteralInRules {
+    fn from(ImpossibleLiteral { rule, fact, literal, hint, .. }: ImpossibleLiteral) -> Self {
+        Self { rule, fact, literal, hint }
+    }
+}
+
 impl AddressInRules {
     /// Finds addresses, and patterns for them such as `*@acme.example`.
     pub fn find(rules: &str) -> Vec<Self> {
@@ -68,6 +88,7 @@ impl RuleCheck {
             problems: [],
             denies_everything: set.denies_everything(),
             addresses: AddressInRules::find(set.text()),
+            impossible_literals: set.impossible_literals().into_iter().map(LiteralInRules::from).collect(),
         }
     }
 
@@ -82,6 +103,20 @@ impl RuleCheck {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct RuleSchema {
     pub schema_text: &'static str,
+}
+
+/// How one call is read and judged, as the first of a new session.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct CallExplanation {
+    /// Whether the call could run.
+    pub go: bool,
+    /// Whether a tool map describes the tool.
+    #[serde(rename = "mapped")]
+    pub is_mapped: bool,
+    /// The amounts and resources that cannot be read.
+    pub unreadable: Vec<String>,
+    pub intent: Proto<v1::ActionIntent>,
+    pub receipt: Proto<v1::EventReceipt>,
 }
 
 /// The results of running scenarios against a rule set.

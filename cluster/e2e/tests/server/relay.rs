@@ -11,6 +11,7 @@ mod judging;
 mod kills;
 mod limits;
 mod mcp;
+mod ordinary_input;
 mod signing_in;
 mod telemetry;
 

@@ -126,6 +126,9 @@ fn held_checkpoint(arguments: &Arguments) -> anyhow::Result<Option<HeldCheckpoin
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
+    if path.is_dir() {
+        return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a directory. If evidence was unpacked, give the original zip file"));
+    }
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {

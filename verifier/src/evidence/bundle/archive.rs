@@ -27,10 +27,14 @@ const FLAGS_ALLOWED: u16 = 0x0806;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ArchiveError {
     /// Not the layout of a zip file.
-    #[error("the zip file is damaged, or uses a layout that evidence files do not allow: {0}")]
+    #[error(
+        "the zip file is damaged, or uses a layout that evidence files do not allow: {0}. If it was unpacked and packed again, ask for the original file"
+    )]
     Layout(&'static str),
     /// A member name that evidence files do not use.
-    #[error("the zip file has a member {0:?}, which evidence files do not allow")]
+    #[error(
+        "the zip file has a member {0:?}, which evidence files do not allow. If it was unpacked and packed again, ask for the original file"
+    )]
     Name(String),
     /// A duplicate member.
     #[error("the zip file has two members {0:?}")]

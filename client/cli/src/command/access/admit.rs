@@ -5,10 +5,7 @@ mod new_log;
 mod new_node;
 mod restore;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -178,7 +175,7 @@ fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
 
 /// Reads the trust policy that all requesters get.
 fn policy(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| path.display().to_string())
+    proofline_client::read_text(path).with_context(|| path.display().to_string())
 }
 
 /// Returns the node's host and ports.

@@ -142,7 +142,7 @@ pub(super) fn run(command: GenesisCommand) -> Result<CommandOutput> {
 }
 
 fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutput> {
-    let text = fs::read_to_string(plan).with_context(|| plan.display().to_string())?;
+    let text = proofline_client::read_text(plan).with_context(|| plan.display().to_string())?;
     let genesis = genesis(toml::from_str(&text).with_context(|| plan.display().to_string())?)?;
     // Validate now: a node would only reject it at its first start.
     check_genesis(&genesis)?;

@@ -2,9 +2,8 @@
 
 use std::{
     ffi::OsString,
-    fmt, fs, io,
+    fmt,
     os::unix::process::ExitStatusExt as _,
-    path::PathBuf,
     process::ExitStatus,
     str::FromStr,
     time::{Duration, Instant},
@@ -15,13 +14,12 @@ use clap::Args;
 use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, ProposeError};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
-use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms, UNREADABLE, UnreadableValue, Workspace, needs_refusal};
+use proofline_tools::{UNREADABLE, UnreadableValue, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
-use serde_json::Value;
 use tokio::process::Command;
 
 use crate::{
-    arguments::{CollectorArguments, ToolMapArguments, VantageName, seconds},
+    arguments::{CallArguments, ClassifiedCall, CollectorArguments, VantageName, seconds},
     exit::Exit,
     identity::NamedKey,
     output::{CommandOutput, facts},
@@ -65,20 +63,8 @@ pub(crate) struct ProposeArguments {
     /// Identity provider of the subject
     #[arg(long, value_name = "URI", default_value = "")]
     pub(crate) issuer: String,
-    /// Tool that it is about to call
-    #[arg(long, value_name = "NAME")]
-    pub(crate) tool: String,
-    /// MCP server of the tool
-    #[arg(long, value_name = "ID", default_value = "")]
-    pub(crate) server: String,
     #[command(flatten)]
-    pub(crate) map: ToolMapArguments,
-    /// Arguments of the call: JSON, @FILE, or - for standard input. A call without them cannot be approved
-    #[arg(long, value_name = "JSON")]
-    pub(crate) arguments: Option<String>,
-    /// Directory against which paths are resolved; it counts as the project [default: the current one]
-    #[arg(long, value_name = "DIR")]
-    pub(crate) cwd: Option<PathBuf>,
+    pub(crate) call: CallArguments,
     /// Seconds to wait for the verdict
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub(crate) within: Duration,
@@ -146,13 +132,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
 }
 
 fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<(Proposal, v1::ActionIntent, Vec<UnreadableValue>)> {
-    let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
-    let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
-    let cwd =
-        std::path::absolute(options.cwd.as_deref().unwrap_or(".".as_ref())).context("cannot find the working directory: give --cwd")?;
-    let workspace = Workspace::new(&cwd.to_string_lossy(), &cwd.to_string_lossy());
-    let mut classifier = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).in_workspace(workspace);
-    let (CallIntent { intent, arguments }, unreadable) = classifier.intend_checked(&call);
+    let ClassifiedCall { intent, arguments, unreadable, .. } = options.call.classify(&options.issuer)?;
     let vantage = if options.vantage.is_some() { options.vantage } else { own.vantage()? };
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
@@ -193,15 +173,6 @@ async fn refuse(permit: Permit, unreadable: &[UnreadableValue]) -> CommandOutput
         .await;
     let error = anyhow!("refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was run", values.join("; "));
     CommandOutput::new(String::new(), denied).with_error(error).with_exit(Exit::Denied)
-}
-
-fn json_of(typed: &str) -> Result<Value> {
-    let text = match typed.strip_prefix('@') {
-        Some(file) => fs::read_to_string(file).with_context(|| file.to_owned())?,
-        None if typed == "-" => io::read_to_string(io::stdin())?,
-        None => typed.to_owned(),
-    };
-    serde_json::from_str(&text).context("--arguments is not JSON")
 }
 
 /// Runs an allowed command, and reports its outcome.

@@ -1,9 +1,6 @@
 //! Loads rules from files and shipped packs.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use proofline_ledger::RuleSet;
@@ -24,7 +21,7 @@ pub(super) fn read(given: &Path) -> Result<String> {
     if !given.exists() && given.extension().is_none() {
         bail!("{} is neither a file nor a shipped pack: {}", given.display(), PACKS.map(|(name, _)| name).join(", "));
     }
-    fs::read_to_string(given).with_context(|| given.display().to_string())
+    proofline_client::read_text(given).with_context(|| given.display().to_string())
 }
 
 /// Combines all given rules into one set. The error lists every problem with its position.

@@ -1,6 +1,6 @@
 //! `proofline rules test`: scenarios against a ledger in memory.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, str::FromStr as _};
+use std::{collections::BTreeSet, path::PathBuf, str::FromStr as _};
 
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
@@ -45,22 +45,13 @@ struct ScenarioStep {
     findings: BTreeSet<String>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum ScenarioFile {
-    Many(Vec<Scenario>),
-    One(Scenario),
-}
-
 pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
     let mut played = Vec::new();
     for path in files {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        let file: ScenarioFile = serde_json::from_str(&text).with_context(|| format!("{} has no scenarios", path.display()))?;
-        let scenarios = match file {
-            ScenarioFile::Many(scenarios) => scenarios,
-            ScenarioFile::One(scenario) => vec![scenario],
-        };
+        let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
+        let scenarios: serde_json::Result<Vec<Scenario>> =
+            if text.trim_start().starts_with('[') { serde_json::from_str(&text) } else { serde_json::from_str(&text).map(|one| vec![one]) };
+        let scenarios = scenarios.with_context(|| format!("{} has no scenarios", path.display()))?;
         for scenario in scenarios {
             let name = format!("{}: {}", path.display(), scenario.scenario);
             let mistakes = scenario.play(rules).with_context(|| name.clone())?;

@@ -1,0 +1,111 @@
+//! `proofline rules explain`: how one call is read and judged, by a ledger in memory.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use proofline_ledger::{Rehearsal, RuleSet, UnixNanos};
+use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
+use proofline_tools::needs_refusal;
+use proofline_views::{self as views, Connection, Proto, clock::now_ns, describe, report::rules::CallExplanation};
+
+use super::pack;
+use crate::{
+    arguments::CallArguments,
+    output::{CommandOutput, facts, table},
+};
+
+/// The name of the tenant, session, agent and person in the ledger in memory.
+const EXAMPLE: &str = "example";
+
+#[derive(Debug, Args)]
+pub(crate) struct ExplainArguments {
+    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set [default: the rules in force]
+    #[arg(value_name = "FILE")]
+    rules: Vec<PathBuf>,
+    #[command(flatten)]
+    call: CallArguments,
+}
+
+pub(super) async fn run(arguments: &ExplainArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+    let call = arguments.call.classify("")?;
+    let set = if arguments.rules.is_empty() {
+        views::rules::activated(None, &connect()?).await?.value.parse()?.context("no rules are in force: name a file or a pack")?
+    } else {
+        pack::load(&arguments.rules)?
+    };
+    let receipt = judge(&set, &call.intent)?;
+    let is_refused = receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
+    let explanation = CallExplanation {
+        go: receipt.verdict() == Verdict::Allow && !is_refused,
+        is_mapped: call.is_mapped,
+        unreadable: call.unreadable.iter().map(ToString::to_string).collect(),
+        intent: Proto(call.intent),
+        receipt: Proto(receipt),
+    };
+    let note = "Judged as the first call of a new session, by a registered agent and an approved server. Nothing was recorded.";
+    Ok(CommandOutput::new(text(&explanation, &set), explanation).with_note(note.to_owned()))
+}
+
+fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
+    let example = || EXAMPLE.to_owned();
+    let mut ledger = Rehearsal::new(UnixNanos(now_ns()), set.text())?;
+    ledger.govern(Action::RegisterAgent(v1::RegisterAgent {
+        tenant_id: example(),
+        agent_id: example(),
+        business_owner: example(),
+        technical_owner: example(),
+        ..Default::default()
+    }))?;
+    if let Some(server_id) = intent.tool.as_ref().map(|tool| tool.server_id.clone()).filter(|id| !id.is_empty()) {
+        let server = v1::RegisterServer { tenant_id: example(), server_id, approved: true, ..Default::default() };
+        ledger.govern(Action::RegisterServer(server))?;
+    }
+    let initiator = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: example(), ..Default::default() };
+    let agent = v1::Agent { agent_id: example(), ..Default::default() };
+    let (_, receipt) = ledger.append(&v1::Event {
+        event_id: vec![1; 16],
+        tenant_id: example(),
+        observed_unix_ns: ledger.now().0,
+        vantage: v1::Vantage::SelfReported.into(),
+        session: Some(v1::SessionRef { session_id: example(), ..Default::default() }),
+        attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
+        body: Some(Body::ActionIntent(intent.clone())),
+        ..Default::default()
+    })?;
+    let reason = receipt.rejection();
+    ensure!(reason == v1::RejectionReason::Unspecified, "the ledger would reject the call: {} {}", reason.label(), receipt.field);
+    Ok(receipt)
+}
+
+fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
+    let (intent, receipt) = (&explanation.intent.0, &explanation.receipt.0);
+    let tool = intent.tool.clone().unwrap_or_default();
+    let verdict = match receipt.verdict() {
+        Verdict::Allow if !explanation.go => "refused, because a value is unreadable",
+        verdict => describe::verdict(verdict),
+    };
+    let mapped = if explanation.is_mapped { "" } else { " (in no tool map, so rules see only its name: give --tools)" };
+    let mut rows = vec![
+        ("verdict", verdict.to_owned()),
+        ("tool", format!("{}{mapped}", tool.name)),
+        ("server", tool.server_id.clone()),
+        ("verb", word(intent.verb().label())),
+        ("tier", word(tool.tier().label())),
+        ("egress", word(intent.egress().label())),
+        ("amount", format!("{} minor units", intent.amount_minor)),
+    ];
+    rows.extend(explanation.unreadable.iter().map(|value| ("unreadable", value.clone())));
+    rows.extend(receipt.findings.iter().map(|finding| {
+        let description = set.rules().find(|rule| rule.id == finding.rule_id).map_or("", |rule| &rule.description);
+        ("finding", format!("{}  {description}", finding.rule_id))
+    }));
+    let resource =
+        |it: &v1::Resource| [it.uri.clone(), word(it.environment().label()), word(it.classification().label()), it.tags.join(" ")];
+    format!("{}\n{}", facts(rows), table(["RESOURCE", "ENVIRONMENT", "CLASSIFICATION", "TAGS"], intent.resources.iter().map(resource)))
+}
+
+/// Writes a value of an enumeration as rules and tool maps do.
+fn word(label: &str) -> String {
+    label.to_ascii_lowercase().replace("unspecified", "")
+}
