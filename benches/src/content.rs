@@ -19,7 +19,8 @@ use crate::{load::BenchOptions, relay::RelayConnection, usage::peak_mib};
 const PAYLOAD_BYTES: usize = 1_024;
 const TURNS: usize = 5;
 const TURN: Duration = Duration::from_secs(4);
-const CALLERS: u32 = 32;
+/// Each waits for its verdict and its outcome, so fewer cannot offer the full load.
+const CALLERS: u32 = 128;
 const SESSION_CALLS: usize = 500;
 /// A session gets a new prompt after this many calls.
 const CALLS_PER_PROMPT: usize = 25;
