@@ -1,7 +1,5 @@
 //! Escapes untrusted text for terminals.
 
-use std::fmt::Write as _;
-
 /// More combining marks in a row could cover the lines around them.
 const MARKS_MAX: usize = 4;
 
@@ -10,8 +8,7 @@ const MARKS_MAX: usize = 4;
 pub fn escape_json(document: &str) -> String {
     escape_with(document, |safe, character| match character {
         '\n' => safe.push(character),
-        // Writing to a string does not fail.
-        _ => character.encode_utf16(&mut [0; 2]).iter().for_each(|unit| drop(write!(safe, "\\u{unit:04x}"))),
+        _ => safe.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}"))),
     })
 }
 

@@ -1,11 +1,6 @@
 //! Content and salt of a commitment, as a collector keeps them: a line of JSON each.
 
-use std::{
-    fs::{self, File},
-    io::Write as _,
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
-};
+use std::{fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};

@@ -408,7 +408,7 @@ mod tests {
     fn read(text: &str) -> Result<Config, String> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("relay.toml");
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         Config::load(&path).map_err(|error| error.to_string())
     }
 

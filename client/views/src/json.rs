@@ -95,6 +95,7 @@ macro_rules! named_messages {
 }
 
 named_messages!(
+    ActionIntent,
     AgentSummary,
     Approval,
     ClusterStatusResponse,
