@@ -62,6 +62,10 @@ pub(crate) struct SessionCounts {
     pub(crate) turn: u64,
     #[prost(uint64, tag = "24")]
     pub(crate) writes_failed: u64,
+    #[prost(uint64, tag = "26")]
+    pub(crate) outside_development: u64,
+    #[prost(uint64, tag = "27")]
+    pub(crate) reach_outside_development: u64,
 }
 
 /// A row of [`Table::SessionTraits`]: the session state that rarely changes.
@@ -92,6 +96,12 @@ pub(crate) struct SessionTraits {
     /// The first purpose that the session named.
     #[prost(string, tag = "11")]
     pub(crate) purpose: String,
+    /// When the newest denials happened, oldest first.
+    #[prost(fixed64, repeated, tag = "12")]
+    pub(crate) denied_unix_ns: Vec<u64>,
+    /// When the newest sub-agents were spawned, oldest first.
+    #[prost(fixed64, repeated, tag = "13")]
+    pub(crate) spawned_unix_ns: Vec<u64>,
 }
 
 /// How many distinct resources of a system a session read.

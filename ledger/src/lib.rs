@@ -8,6 +8,7 @@
 mod act;
 mod apply;
 mod apply_error;
+mod approval_scope;
 mod commands;
 mod endpoint;
 pub mod entry;
@@ -51,6 +52,7 @@ mod versions;
 mod writes;
 
 pub use apply::{ApplyOutput, Outcome, note_size};
+pub use approval_scope::approval_scope;
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
 pub use commands::outbox::{SignalRoute, foretell, message_id};

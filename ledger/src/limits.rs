@@ -32,6 +32,10 @@ pub const SESSION_CHUNK_LEAVES: u64 = 1_024;
 pub const COMMAND_LIFE_MAX_NS: u64 = 24 * 3_600 * 1_000_000_000;
 /// Timeout of an approval request, in nanoseconds: 24 hours. Before apply version 2 there was none.
 pub const APPROVAL_WAITS_NS: u64 = 24 * 3_600 * 1_000_000_000;
+/// How long an approval covers later calls on its `ask-first` resources, from its request, in nanoseconds: 30 days. From apply version 3 on.
+pub const APPROVAL_COVERS_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
+/// How long a denial or a spawn counts as recent, in nanoseconds: ten minutes.
+pub const RECENT_NS: u64 = 600 * 1_000_000_000;
 /// Difference between observed time and commit time that triggers a finding, in nanoseconds: one hour.
 pub const OBSERVED_GAP_MAX_NS: u64 = 3_600 * 1_000_000_000;
 /// Default hourly quota of events per collector.

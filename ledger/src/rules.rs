@@ -18,13 +18,13 @@ use foldhash::HashMap;
 use proofline_proto::v1;
 
 pub use annotations::{Consequence, Mode, Rule};
-pub(crate) use attributes::SCHEMA;
-use attributes::{ATTRIBUTES, Attribute};
+use attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA};
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 
 use crate::act::ACTIONS;
 use crate::hash::{Hash, rule_set_digest};
+use crate::limits::APPLY_VERSION;
 
 /// The engine of this apply version: crate and version. Another one may decide differently, and needs an apply version of its own.
 pub const ENGINE: &str = "cedar-policy 4.14.1";
@@ -108,12 +108,34 @@ impl RuleSet {
     /// # Errors
     /// Every [`RuleProblem`] that was found, in the order of the text.
     pub fn parse(text: &str) -> Result<Self, Vec<RuleProblem>> {
-        stacker::grow(PARSING_STACK_BYTES, || Self::build(text))
+        Self::parse_under(text, APPLY_VERSION)
     }
 
-    fn build(text: &str) -> Result<Self, Vec<RuleProblem>> {
-        let checked = check::check(text)?;
-        let digest = rule_set_digest(ENGINE, &SCHEMA, text);
+    /// Reads a rule set, and checks it as a log of this apply version does.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_under(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
+        stacker::grow(PARSING_STACK_BYTES, || Self::build(text, version))
+    }
+
+    /// Reads a rule set that a log accepted under any apply version.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
+        Self::parse(text).or_else(|_| Self::parse_under(text, 2))
+    }
+
+    /// Returns whether a rule reads an attribute of the context.
+    #[must_use]
+    pub fn reads(&self, attribute: &str) -> bool {
+        self.candidates.iter().flat_map(|it| &it.attributes).any(|it| it.name == attribute)
+    }
+
+    fn build(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
+        let checked = check::check(text, version)?;
+        let digest = rule_set_digest(ENGINE, &BASE_SCHEMA, text);
         let mut by_action = HashMap::default();
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
@@ -231,7 +253,8 @@ impl RuleSet {
     }
 
     fn request(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<Request> {
-        let context = Context::from_pairs(candidate.attributes.iter().map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
+        let present = candidate.attributes.iter().filter(|it| it.is_present(facts));
+        let context = Context::from_pairs(present.map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
         let named = |kind: &EntityTypeName, id: &str| EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id));
         let (agent, session) = (named(&self.agent, &facts.agent), named(&self.session, &facts.session));
         // No schema is needed: the attributes are the schema's, minus those that the rule does not read.

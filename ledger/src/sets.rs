@@ -31,6 +31,10 @@ pub(crate) enum Set {
     SessionCalls = 11,
     /// Rules for which a notice was sent in a session.
     SessionNotices = 12,
+    /// Tools and resources that approvals cover for an agent, each with its expiry.
+    AgentApprovals = 13,
+    /// Resources of a session and its descendants that are not in development.
+    SessionOutsideDevelopment = 14,
 }
 
 const _: () = assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8));
@@ -157,6 +161,11 @@ pub(crate) fn note_shown<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], u
 /// The key of the calls of a session that share an id or a content.
 pub(crate) fn calls<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], name: &str) -> RowKey {
     row_key(Set::SessionCalls, scope, writes.member(name))
+}
+
+/// The key of what approvals cover for an agent.
+pub(crate) fn approved<S: Store>(writes: &WriteSet<'_, S>, agent: &[u8], name: &str) -> RowKey {
+    row_key(Set::AgentApprovals, agent, writes.member(name))
 }
 
 /// The key of a row about a name that may be long.

@@ -67,6 +67,9 @@ pub(crate) fn writing(message: &DescriptorProto) -> Result<String, String> {
     let write = |field: &FieldDescriptorProto| {
         let (number, value) = (field.number(), format!("self.r#{}", field.name()));
         match (field.label(), field.r#type()) {
+            (Label::Optional, Type::Uint64 | Type::Bool) if field.proto3_optional() => {
+                Ok(format!("if let Some(it) = {value} {{ ::prost::encoding::uint64::encode({number}, &it.into(), &mut *writer.0); }}\n"))
+            }
             _ if field.oneof_index.is_some() => Err(unsupported(field)),
             (Label::Repeated, Type::String) => Ok(format!("for it in &{value} {{ writer.element({number}, it.as_bytes()); }}\n")),
             (Label::Optional, Type::String) => Ok(format!("writer.bytes({number}, {value}.as_bytes());\n")),

@@ -12,6 +12,7 @@ pub mod canonical;
 pub mod clock;
 pub mod console;
 pub mod content;
+pub mod cut;
 pub mod logs;
 mod reason;
 #[doc(hidden)]

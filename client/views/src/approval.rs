@@ -2,6 +2,7 @@
 
 mod approvers;
 mod call;
+mod scope;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,6 +20,7 @@ use serde::Serialize;
 pub use self::{
     approvers::check_approvers,
     call::{CallArguments, PendingCall},
+    scope::ApprovalScope,
 };
 use crate::{
     basis::WithBasis,
@@ -43,6 +45,10 @@ pub struct Approval {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Content")]
     pub prompt: Option<Content>,
+    /// The later calls that an approval also allows. Only `approval show` reads it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "ApprovalScope")]
+    pub scope: Option<ApprovalScope>,
     /// Whether an agent may still be waiting for the answer.
     live: bool,
 }
@@ -113,12 +119,18 @@ async fn list_page(
 impl Approval {
     fn new(request: v1::Approval) -> Result<Self> {
         let live = ApprovalState::at(&request, now_ns()) == ApprovalState::Pending;
-        Ok(Self { call: PendingCall::named(&request)?, request: Proto(request), prompt: None, live })
+        Ok(Self { call: PendingCall::named(&request)?, request: Proto(request), prompt: None, scope: None, live })
     }
 
     /// Fetches the call's arguments, and checks them against the digest. The log records the read.
     pub async fn read_arguments(&mut self, connection: &Connection) -> Result<()> {
         self.call = PendingCall::read(&self.request, connection).await?;
+        Ok(())
+    }
+
+    /// Works out which later calls an approval also allows, from the active rules and the apply version.
+    pub async fn read_scope(&mut self, connection: &Connection) -> Result<()> {
+        self.scope = ApprovalScope::read(&self.request, &self.call.tool, connection).await?;
         Ok(())
     }
 

@@ -73,7 +73,7 @@ impl ActivatedRules {
     /// Parses the text, and checks it against the digest that every decision names.
     pub fn parse(&self) -> Result<Option<RuleSet>> {
         let parse = |activation: &Activation| {
-            let parsed = RuleSet::parse(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
+            let parsed = RuleSet::parse_activated(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
             parsed.context("the node sent rules with a wrong digest: ask another one with --node")
         };
         self.rule_set.as_ref().map(parse).transpose()

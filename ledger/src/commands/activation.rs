@@ -29,7 +29,7 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
     let Some(newest) = store.scan(Table::RuleSets, range, Direction::Descending, 1)?.pop() else { return Ok(None) };
     let row: RuleSetRow = row::decode(Table::RuleSets, &newest.key, &newest.value)?;
     let damaged = || StoreFault::Damaged { table: Table::RuleSets, key: newest.key.clone() };
-    let rules = RuleSet::parse(&row.rules).map_err(|_| damaged())?;
+    let rules = RuleSet::parse_activated(&row.rules).map_err(|_| damaged())?;
     if rules.digest().0.as_slice() == row.digest { Ok(Some(rules)) } else { Err(damaged()) }
 }
 
@@ -46,7 +46,7 @@ fn activate<S: Store>(
     if request.simulation_digest.len() != 32 || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("an activation gives the 32-byte digest of a simulation, and a reason of at most 1,024 bytes"));
     }
-    let rules = RuleSet::parse(&request.rules).map_err(|problems| Refusal::BadRules {
+    let rules = RuleSet::parse_under(&request.rules, ledger.log.version).map_err(|problems| Refusal::BadRules {
         problems: problems.len(),
         first: problems.first().map(ToString::to_string).unwrap_or_default(),
     })?;

@@ -5,8 +5,10 @@ use prost::Message as _;
 use v1::event::Body;
 
 use crate::apply_error::ApplyError;
+use crate::approval_scope;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
+use crate::entry::damaged;
 use crate::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
@@ -22,7 +24,7 @@ commands! { |ledger, writes, given|
     [1 Responder from 1] ResolveApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
         resolve(ledger, writes, it, &given.command.signed, given.index);
     [1 Responder from 1] WithdrawApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        withdraw(writes, it, given.index, given.now);
+        withdraw(ledger, writes, it, given.index, given.now);
 }
 
 /// Length of the digest of an action's arguments.
@@ -88,6 +90,13 @@ impl ApprovalRequest {
             v1::Verdict::Allow if holds && rules.iter().all(|rule| self.row.rules.iter().any(|it| it == rule)) => ApprovalStatus::Approved,
             v1::Verdict::Deny if holds => ApprovalStatus::Denied,
             _ => ApprovalStatus::Open,
+        }
+    }
+
+    /// Lets the approval cover later calls on the `ask-first` resources of its event.
+    pub(crate) fn open_scope<S: Store>(&self, writes: &mut WriteSet<'_, S>, event: &v1::Event) {
+        if let Some(Body::ActionIntent(intent)) = &event.body {
+            approval_scope::open(writes, &self.row, intent);
         }
     }
 
@@ -193,8 +202,21 @@ fn resolve<S: Store>(
     Ok(())
 }
 
-/// Withdraws an unused approval. The command becomes entry `index`.
+/// Ends what a used approval still covers, and returns whether there was anything.
+fn close_scope<S: Store>(ledger: &Ledger, writes: &mut WriteSet<'_, S>, approval: &ApprovalRow) -> Result<bool, StoreFault> {
+    let index = EntryIndex(approval.intent_index);
+    let Some(v1::entry_core::Body::Event(recorded)) = ledger.log.core(writes, index)?.and_then(|core| core.body) else {
+        return Err(damaged(index));
+    };
+    match v1::Event::decode(recorded.event).map_err(|_| damaged(index))?.body {
+        Some(Body::ActionIntent(intent)) => approval_scope::close(writes, approval, &intent, ledger.log.now()),
+        _ => Err(damaged(index)),
+    }
+}
+
+/// Withdraws an approval that is unused, or that still covers later calls. The command becomes entry `index`.
 fn withdraw<S: Store>(
+    ledger: &Ledger,
     writes: &mut WriteSet<'_, S>,
     request: &v1::WithdrawApproval,
     index: EntryIndex,
@@ -211,7 +233,9 @@ fn withdraw<S: Store>(
     let Some(mut row) = known.filter(is_it) else {
         return Err(Refusal::UnknownSubject { what: "approval of what was asked in entry", name }.into());
     };
+    let was_covering = ledger.log.version >= 3 && row.used_by.is_some() && close_scope(ledger, writes, &row)?;
     let already = match row.verdict() {
+        v1::Verdict::Allow if was_covering => None,
         v1::Verdict::Allow if row.used_by.is_some() => Some("used"),
         v1::Verdict::Allow if row.withdrawn_by.is_some() => Some("withdrawn"),
         v1::Verdict::Allow if row.expires_unix_ns <= now.0 => Some("expired"),

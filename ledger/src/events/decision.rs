@@ -184,6 +184,9 @@ impl DecisionBuilder<'_> {
                     }
                 }
                 if let Some(asked) = asked {
+                    if ledger.log.version >= 3 {
+                        asked.open_scope(writes, self.event);
+                    }
                     asked.consume(writes, self.index);
                 }
                 return Ok(None);

@@ -18,6 +18,7 @@ use calls::{FirstReport, IntentRecord};
 use session::SessionState;
 
 use crate::act::{self, EventSummary};
+use crate::approval_scope;
 use crate::entry::damaged;
 use crate::fact_rows::{AgentCounts, RefusedTool, TrackedRow};
 use crate::hash::Member;
@@ -100,6 +101,9 @@ pub(crate) fn observe<'a, S: Store>(
     touching.memory(&mut facts)?;
     touching.tools(&mut facts)?;
     touching.credential(&mut facts)?;
+    if ledger.log.version >= 3 {
+        touching.outside_development()?;
+    }
     let learns = touching.learns;
     authority::purpose(writes, event, &act, &mut facts, now)?;
     let above = session.as_ref().map_or(&[][..], |it| &it.ancestors);
@@ -110,6 +114,15 @@ pub(crate) fn observe<'a, S: Store>(
             facts.session_tool_names.clear();
             facts.session_tags.clear();
         }
+    }
+    if ledger.log.version >= 3 {
+        facts.approval_covers = Some(match &event.body {
+            Some(Body::ActionIntent(intent)) if !agent.is_empty() => approval_scope::covers(writes, &scope, intent, now)?,
+            _ => false,
+        });
+        let (denied, spawned, reach) = session.as_mut().map_or((0, 0, 0), |session| session.count_recent(event));
+        (facts.session_denied_recent, facts.session_spawned_recent) = (Some(denied), Some(spawned));
+        facts.reach_outside_development = Some(reach);
     }
     if let Some(row) = &mut counts {
         row.now.count(&act, &learns, &mut facts);
@@ -160,6 +173,9 @@ impl Observation<'_> {
         }
         if let Some(session) = &mut self.session {
             session.counts.now.denied = add(session.counts.now.denied, u64::from(is_denied));
+            if is_denied && ledger.log.version >= 3 {
+                session.note_denial();
+            }
             if self.is_intent && is_allowed && is_new {
                 session.counts.now.asked = add(session.counts.now.asked, self.amount);
             }
@@ -214,7 +230,9 @@ impl Observation<'_> {
                 | Set::SessionReads
                 | Set::IdentitySessions
                 | Set::SessionCalls
-                | Set::SessionNotices => (),
+                | Set::SessionNotices
+                | Set::AgentApprovals
+                | Set::SessionOutsideDevelopment => (),
             }
         }
         Ok(())

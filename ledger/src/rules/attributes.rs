@@ -17,6 +17,8 @@ enum Accessor {
     Long(fn(&Facts) -> u64),
     Text(fn(&Facts) -> &str),
     Set(fn(&Facts) -> &[String]),
+    OptionalBool(fn(&Facts) -> Option<bool>),
+    OptionalLong(fn(&Facts) -> Option<u64>),
 }
 
 /// An attribute's value for some facts.
@@ -42,7 +44,7 @@ impl std::fmt::Debug for Attribute {
 }
 
 impl Attribute {
-    /// Reads the attribute.
+    /// Reads the attribute. One that is absent reads as zero: validation ensures that no rule looks at it.
     #[inline]
     pub(super) fn read<'a>(&self, facts: &'a Facts) -> AttributeValue<'a> {
         match self.read {
@@ -50,7 +52,24 @@ impl Attribute {
             Accessor::Long(read) => AttributeValue::Long(i64::try_from(read(facts).min(COUNT_MAX)).unwrap_or(i64::MAX)),
             Accessor::Text(read) => AttributeValue::Text(read(facts)),
             Accessor::Set(read) => AttributeValue::Set(read(facts)),
+            Accessor::OptionalBool(read) => AttributeValue::Bool(read(facts).unwrap_or(false)),
+            Accessor::OptionalLong(read) => {
+                AttributeValue::Long(i64::try_from(read(facts).unwrap_or(0).min(COUNT_MAX)).unwrap_or(i64::MAX))
+            }
         }
+    }
+
+    /// Returns what `context has NAME` is for these facts.
+    pub(super) fn is_present(&self, facts: &Facts) -> bool {
+        match self.read {
+            Accessor::Bool(_) | Accessor::Long(_) | Accessor::Text(_) | Accessor::Set(_) => true,
+            Accessor::OptionalBool(read) => read(facts).is_some(),
+            Accessor::OptionalLong(read) => read(facts).is_some(),
+        }
+    }
+
+    fn is_optional(&self) -> bool {
+        !self.is_present(&Facts::default())
     }
 
     /// Reads the attribute as a value of the rule language.
@@ -65,8 +84,8 @@ impl Attribute {
 
     fn cedar_type(&self) -> &'static str {
         match self.read {
-            Accessor::Bool(_) => "Bool",
-            Accessor::Long(_) => "Long",
+            Accessor::Bool(_) | Accessor::OptionalBool(_) => "Bool",
+            Accessor::Long(_) | Accessor::OptionalLong(_) => "Long",
             Accessor::Text(_) => "String",
             Accessor::Set(_) => "Set<String>",
         }
@@ -79,6 +98,8 @@ macro_rules! attributes {
     };
     (@ Bool $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Bool(|facts| facts.$name) } };
     (@ Long $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Long(|facts| facts.$name) } };
+    (@ OptionalBool $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalBool(|facts| facts.$name) } };
+    (@ OptionalLong $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalLong(|facts| facts.$name) } };
     (@ Text $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Text(|facts| &facts.$name) } };
     (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Set(|facts| &facts.$name) } };
 }
@@ -106,15 +127,23 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
         turn_calls turn_writes refusals_here failures_here reads_here credential_age_s credential_ttl_s agent_calls_hour agent_tokens_hour agent_denied_hour
         agent_new_tools_hour agent_new_resources_hour agent_new_credentials_hour step_up_age_s
     }
+    OptionalBool { approval_covers }
+    OptionalLong { session_denied_recent session_spawned_recent reach_outside_development }
 };
 
-/// The schema in Cedar's own notation: part of the digest of every rule set.
-pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| {
-    let sorted: BTreeMap<&str, &str> = ATTRIBUTES.iter().map(|it| (it.name, it.cedar_type())).collect();
+/// The schema of apply version 3, in Cedar's own notation.
+pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
+
+/// The schema without the optional attributes, as earlier versions have it. It is part of the digest of every rule set, so a set keeps its
+/// digest across an upgrade.
+pub(crate) static BASE_SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter().filter(|it| !it.is_optional())));
+
+fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
+    let sorted: BTreeMap<&str, &Attribute> = attributes.map(|it| (it.name, it)).collect();
     let mut schema = String::from("entity Agent;\nentity Session;\ntype Facts = {\n");
-    for (name, cedar_type) in sorted {
+    for (name, attribute) in sorted {
         // Writing to a string does not fail.
-        let _ = writeln!(schema, "  {name}: {cedar_type},");
+        let _ = writeln!(schema, "  {name}{}: {},", if attribute.is_optional() { "?" } else { "" }, attribute.cedar_type());
     }
     schema.push_str("};\naction intent;\naction report;\n");
     for (action, intent) in ACTIONS {
@@ -122,4 +151,4 @@ pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| {
         let _ = writeln!(schema, "action {action} in [{group}] appliesTo {{ principal: [Agent], resource: [Session], context: Facts }};");
     }
     schema
-});
+}

@@ -8,7 +8,7 @@ use cedar_policy::{ActionConstraint, Effect, Entities, EntityTypeName, EntityUid
 use miette::Diagnostic;
 
 use super::annotations::Rule;
-use super::attributes::{ATTRIBUTES, SCHEMA};
+use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::policy_id;
 use super::statement::statements;
@@ -26,6 +26,7 @@ pub(super) struct CheckedRules {
 /// The Cedar objects shared by all rule sets.
 struct CedarEnvironment {
     schema: Schema,
+    base_schema: Schema,
     groups: Entities,
     agent: EntityTypeName,
     session: EntityTypeName,
@@ -37,9 +38,17 @@ static FRAME: LazyLock<Result<CedarEnvironment, String>> = LazyLock::new(|| Ceda
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
+        let (base_schema, _) = Schema::from_cedarschema_str(&BASE_SCHEMA)?;
         let groups = schema.action_entities()?;
         let permit = Policy::parse(Some(policy_id("built-in/permit")), "permit(principal, action, resource);")?;
-        Ok(Self { schema, groups, agent: EntityTypeName::from_str("Agent")?, session: EntityTypeName::from_str("Session")?, permit })
+        Ok(Self {
+            schema,
+            base_schema,
+            groups,
+            agent: EntityTypeName::from_str("Agent")?,
+            session: EntityTypeName::from_str("Session")?,
+            permit,
+        })
     }
 }
 
@@ -52,7 +61,7 @@ fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
 }
 
 /// Reads a text and checks everything that can be checked without facts.
-pub(super) fn check(text: &str) -> Result<CheckedRules, Vec<RuleProblem>> {
+pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let frame = frame()?;
     if text.len() > RULES_BYTES_MAX {
         return Err(of_set(RuleFault::TooLong(text.len())));
@@ -92,7 +101,7 @@ pub(super) fn check(text: &str) -> Result<CheckedRules, Vec<RuleProblem>> {
         problems.extend(faults.into_iter().map(|fault| RuleProblem { line, column, rule: id.clone(), fault }));
     }
     if problems.is_empty() {
-        problems = against_schema(frame, text, &found);
+        problems = against_schema(if version >= 3 { &frame.schema } else { &frame.base_schema }, text, &found);
     }
     problems.sort_by_key(|it| (it.line, it.column, it.fault.to_string()));
     if !problems.is_empty() {
@@ -135,12 +144,12 @@ fn depth(json: &serde_json::Value) -> usize {
     conditions.iter().filter_map(|it| it.get("body")).map(levels).max().unwrap_or(0).div_ceil(2)
 }
 
-fn against_schema(frame: &CedarEnvironment, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
+fn against_schema(schema: &Schema, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
     let set = match PolicySet::from_policies(found.iter().map(|(policy, _)| policy.clone())) {
         Ok(set) => set,
         Err(error) => return of_set(RuleFault::Syntax(error.to_string())),
     };
-    let result = Validator::new(frame.schema.clone()).validate(&set, ValidationMode::Strict);
+    let result = Validator::new(schema.clone()).validate(&set, ValidationMode::Strict);
     let errors = result.validation_errors().map(|error| {
         let rule: &str = error.policy_id().as_ref();
         problem(text, rule, error, RuleFault::Schema)

@@ -8,6 +8,7 @@
     unreachable_pub
 )]
 
+mod approval_scope;
 mod canonical;
 mod chains;
 mod checkpoints;

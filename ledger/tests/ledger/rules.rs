@@ -112,7 +112,7 @@ fn every_fact_is_an_attribute_of_its_kind() {
             Kind::Uint64 => "Long",
             other => panic!("{} is {other:?}", field.name()),
         };
-        let line = format!("  {}: {kind},\n", field.name());
+        let line = format!("  {}{}: {kind},\n", field.name(), if field.supports_presence() { "?" } else { "" });
         assert!(RuleSet::schema().contains(&line), "the schema lacks {line}");
     }
     let attributes = RuleSet::schema().lines().filter(|line| line.starts_with("  ")).count();

@@ -50,7 +50,7 @@ pub(crate) enum ApprovalCommand {
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
     },
-    /// Approve this exact action, once
+    /// Approve this exact action; first shows which later calls that also allows
     #[command(
         after_help = "Example:\n  proofline approval grant 4711 --tenant acme --reason 'called the customer' --signer rita=rita.key.pem"
     )]
@@ -58,7 +58,7 @@ pub(crate) enum ApprovalCommand {
     /// Deny this action
     #[command(after_help = "Example:\n  proofline approval deny 4711 --tenant acme --reason 'not ours' --signer rita=rita.key.pem")]
     Deny(ResolveArguments),
-    /// Withdraw an unused approval; the agent must then request it again
+    /// Withdraw an approval that is unused or still covers later calls; the agent must then request it again
     #[command(
         after_help = "Example:\n  proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' --signer rita=rita.key.pem"
     )]
@@ -152,6 +152,7 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
     let mut request = request.with_context(|| format!("entry {intent} of tenant {tenant} never needed an approval"))?;
     request.read_arguments(connection).await?;
     request.read_prompt(connection).await?;
+    request.read_scope(connection).await?;
     let names = ["intent", "asked", "session", "agent", "for", "rules", "state", "call"];
     let text = facts(Vec::from_iter(names.into_iter().zip(row(&request, call_line(&request))))) + &details(&request);
     Ok(CommandOutput::new(text, request))
@@ -162,11 +163,14 @@ fn call_line(request: &Approval) -> String {
     if request.call.shown.as_ref().is_some_and(|it| it.is_command) { request.call.tool.clone() } else { request.call.to_string() }
 }
 
-/// Formats the command line, the prompt, and last of all a warning if the arguments are incomplete.
+/// Formats the command line, the prompt, the scope, and last of all a warning if the arguments are incomplete.
 fn details(request: &Approval) -> String {
     let command = request.call.shown.iter().filter(|it| it.is_command).map(|it| text_block("command", it, Length::Whole));
     let prompt = request.prompt.iter().map(|it| content_block(it, Length::Excerpt));
-    command.chain(prompt).chain(request.call.warning().map(|warning| format!("INCOMPLETE: {warning}\n"))).collect()
+    let scope = request.scope.iter().map(|scope| {
+        scope.resources.iter().fold(format!("{}\n", escape(&scope.to_string())), |text, uri| text + "  " + &escape(uri) + "\n")
+    });
+    command.chain(prompt).chain(scope).chain(request.call.warning().map(|warning| format!("INCOMPLETE: {warning}\n"))).collect()
 }
 
 fn row(request: &Approval, call: String) -> [String; 8] {
@@ -189,6 +193,9 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
     // Show the call before signing, so that the approver knows what they approve.
     request.read_arguments(connection).await?;
     request.read_prompt(connection).await?;
+    if verdict == v1::Verdict::Allow {
+        request.read_scope(connection).await?;
+    }
     let effect = if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" };
     anstream::eprint!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
     if verdict == v1::Verdict::Allow {

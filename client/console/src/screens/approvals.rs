@@ -83,6 +83,7 @@ impl Screen for ApprovalsScreen {
         view.fill(|it| &mut it.pending, view.fetch(one)).await;
         let Some(mut request) = view.read(|it| it.pending.get()?.0.get(&intent).cloned()) else { return Ok(()) };
         request.read_arguments(view.connection()).await?;
+        request.read_scope(view.connection()).await?;
         let words = RuleDescriptions::in_force(view.connection()).await;
         let session = request.session_id.clone();
         view.update(|it| (it.chosen, it.words) = (Some(request), words));
@@ -207,13 +208,17 @@ fn laid_out(exact: &str) -> String {
     json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
 }
 
-fn form(at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
-    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = request.clone();
+fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
+    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = v1::Approval::clone(request);
+    let approve = if request.scope.is_some() { "Approve this call, and later ones as listed" } else { "Approve this call, once" };
     let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
     let extra = html! {
+        @if let Some(scope) = &request.scope {
+            (note(Tone::Open, html! { (text(&scope.to_string())) @for uri in &scope.resources { br; code { (text(uri)) } } }))
+        }
         fieldset {
             legend { "The decision is valid for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet is notified." }
-            @for (value, label) in [("approve", "Approve this call, once"), ("deny", "Deny this call")] {
+            @for (value, label) in [("approve", approve), ("deny", "Deny this call")] {
                 label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
             }
         }

@@ -10,7 +10,7 @@ use crate::fact_rows::{AgentCounts, CredentialRow, MemoryRow, ToolRow, TrackedRo
 use crate::hash::Member;
 use crate::ids::UnixNanos;
 use crate::key;
-use crate::limits::{COUNT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
+use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
 use crate::row::ServerRow;
 use crate::sets::{self, AccessScope, InsertOutcome, Set};
 use crate::store::{Store, StoreFault, Table};
@@ -52,6 +52,16 @@ impl<S: Store> AccessTracker<'_, '_, '_, S> {
         }
         if !facts.server.is_empty() {
             facts.first_seen_server = self.is_first(Set::AgentServers, self.writes.member(&facts.server))?;
+        }
+        Ok(())
+    }
+
+    /// Inserts the resources that are not in development into a set of their own, which has its own budget.
+    pub(super) fn outside_development(&mut self) -> Result<(), StoreFault> {
+        self.budget = MEMBERS_PER_EVENT_MAX;
+        let act = self.act;
+        for resource in act.resources.iter().filter(|it| it.environment() != v1::Environment::Development && !it.uri.is_empty()) {
+            self.reach(Set::SessionOutsideDevelopment, self.writes.member(&resource.uri))?;
         }
         Ok(())
     }

@@ -55,7 +55,7 @@ pub(super) fn reach_from_below<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8
     if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
         return Ok(());
     }
-    for set in [Set::SessionResources, Set::SessionSystems] {
+    for set in [Set::SessionResources, Set::SessionSystems, Set::SessionOutsideDevelopment] {
         for member in sets::members(writes, set, key)? {
             spread(writes, set, member, above, above.len())?;
         }
@@ -68,6 +68,8 @@ impl SessionCounts {
     pub(super) fn counters(&mut self, set: Set) -> (&mut u64, &mut u64) {
         if set == Set::SessionResources {
             (&mut self.resources, &mut self.reach_resources)
+        } else if set == Set::SessionOutsideDevelopment {
+            (&mut self.outside_development, &mut self.reach_outside_development)
         } else {
             (&mut self.systems, &mut self.reach_systems)
         }

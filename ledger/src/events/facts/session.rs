@@ -10,7 +10,7 @@ use crate::event::is_identifier;
 use crate::fact_rows::{CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow};
 use crate::ids::UnixNanos;
 use crate::key::{self, RowKey};
-use crate::limits::{SESSION_DEPTH_MAX, SESSION_LIST_MAX};
+use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, SESSION_LIST_MAX};
 use crate::row::{SessionRow, SpawnsRow};
 use crate::session::{SessionClaim, Slot};
 use crate::sets;
@@ -234,6 +234,20 @@ impl SessionState {
         }
     }
 
+    /// Counts the event if it is a spawn. Returns the recent denials, the recent spawns, and the reach outside development.
+    pub(super) fn count_recent(&mut self, event: &v1::Event) -> (u64, u64, u64) {
+        let (traits, now) = (&mut self.known.traits, self.now);
+        if matches!(event.body, Some(Body::SubAgentSpawned(_))) {
+            push_time(&mut traits.spawned_unix_ns, now);
+        }
+        let recent = |times: &[u64]| times.iter().filter(|time| is_recent(**time, now)).count() as u64;
+        (recent(&traits.denied_unix_ns), recent(&traits.spawned_unix_ns), self.counts.now.reach_outside_development)
+    }
+
+    pub(super) fn note_denial(&mut self) {
+        push_time(&mut self.known.traits.denied_unix_ns, self.now);
+    }
+
     pub(super) fn refuse(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
         let none = [String::new()];
         for resource in if resources.is_empty() { &none } else { resources } {
@@ -250,6 +264,19 @@ impl SessionState {
             }
         }
     }
+}
+
+fn is_recent(unix_ns: u64, now: UnixNanos) -> bool {
+    now.0.saturating_sub(unix_ns) < RECENT_NS
+}
+
+/// Appends to a bounded list of recent times.
+fn push_time(times: &mut Vec<u64>, now: UnixNanos) {
+    times.retain(|time| is_recent(*time, now));
+    if times.len() >= SESSION_LIST_MAX {
+        times.remove(0);
+    }
+    times.push(now.0);
 }
 
 /// Returns a new session's parent: the declared one, or the session that reported spawning it.

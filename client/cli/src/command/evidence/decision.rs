@@ -147,7 +147,7 @@ fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     let core = v1::EntryCore::decode(entry.core)?;
     let decision = core.decision.context("the entry is not an event, so it has no decision")?;
     let exact = hex::decode(&form.facts).context("the facts are not hex")?;
-    let rules = RuleSet::parse(&form.rules).map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
+    let rules = RuleSet::parse_activated(&form.rules).map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
     let mut mistakes = Vec::new();
     if proofline_ledger::facts_digest(&exact).0.as_slice() != decision.facts_digest {
         mistakes.push("the entry commits to other facts".to_owned());

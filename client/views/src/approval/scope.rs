@@ -1,0 +1,86 @@
+//! What an approval covers beyond its own call.
+
+use std::fmt;
+
+use anyhow::Result;
+use proofline_client::{CallError, Link};
+use proofline_ledger::{RuleSet, approval_scope, limits::APPROVAL_COVERS_NS};
+use proofline_proto::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{connection::Connection, describe, rules};
+
+/// The later calls that an approval also allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ApprovalScope {
+    pub agent_id: String,
+    /// Null if any tool is covered.
+    pub tool: Option<String>,
+    pub resources: Vec<String>,
+    /// RFC 3339. Null if it never ends.
+    pub until: Option<String>,
+}
+
+impl ApprovalScope {
+    /// Returns `None` if the approval is for its own call only.
+    pub(super) async fn read(request: &v1::Approval, tool: &str, connection: &Connection) -> Result<Option<Self>> {
+        if request.intent.iter().all(|intent| intent.resources.is_empty()) {
+            return Ok(None);
+        }
+        let Some(set) = rules::activated(None, connection).await?.parse()? else { return Ok(None) };
+        let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
+        let version = match connection.client.call(ask).await {
+            Ok(own) => own.apply_version,
+            // Nodes of the first release lack the call.
+            Err(CallError::Refused(_)) => 1,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self::of(request, tool, &set, version))
+    }
+
+    fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
+        let intent = request.intent.as_ref()?;
+        let (resources, tool, until): (Vec<_>, _, _) = if version >= 3 && set.reads("approval_covers") {
+            let until = describe::time(request.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS));
+            (approval_scope(intent).collect(), Some(tool.to_owned()), Some(until))
+        } else {
+            let has = |resource: &v1::Resource, tag: &str| resource.tags.iter().any(|it| it == tag);
+            // Rules from before that fact also ask only once for what is tagged `confirm`.
+            let is_opened = |it: &&v1::Resource| has(it, "ask-first") && !(has(it, "confirm") && set.reads("approval_covers"));
+            (intent.resources.iter().filter(is_opened).filter(|_| set.reads("first_seen_resource")).collect(), None, None)
+        };
+        let resources: Vec<_> = resources.into_iter().map(|it| it.uri.clone()).collect();
+        (!resources.is_empty()).then(|| Self { agent_id: request.agent_id.clone(), tool, resources, until })
+    }
+}
+
+/// The resources are not part of this text.
+impl fmt::Display for ApprovalScope {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (agent, tool) = (&self.agent_id, self.tool.as_deref().unwrap_or("any tool"));
+        let end = self.until.as_ref().map_or_else(|| "with no end".to_owned(), |until| format!("until {until}"));
+        write!(out, "Approving also allows later calls of {tool} by agent {agent}, in any session, {end}, on:")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scope_ends_only_under_version_3() {
+        let resource = |uri: &str, tags: &[&str]| v1::Resource {
+            uri: uri.to_owned(),
+            tags: tags.iter().map(|it| (*it).to_owned()).collect(),
+            ..Default::default()
+        };
+        let resources = vec![resource("shell", &[]), resource("push", &["ask-first"]), resource("reset", &["ask-first", "confirm"])];
+        let request = v1::Approval { intent: Some(v1::ActionIntent { resources, ..Default::default() }), ..Default::default() };
+        let set = RuleSet::parse(include_str!("../../../rules/coding-agents.cedar")).unwrap();
+        let [before, after] = [2, 3].map(|version| ApprovalScope::of(&request, "Bash", &set, version).unwrap());
+        assert_eq!([&before.resources, &after.resources], [&["push"], &["push"]]);
+        assert!(before.to_string().contains("any tool") && before.to_string().contains("with no end"), "{before}");
+        assert!(after.to_string().contains("of Bash") && after.to_string().contains("until 1970-01-31"), "{after}");
+    }
+}

@@ -1,0 +1,143 @@
+//! The shipped packs before and under apply version 3: what an approval covers, and what a long session may do.
+
+use proofline_ledger::{Refusal, Replay, limits::APPROVAL_COVERS_NS};
+use proofline_proto::v1::{self, Environment, Verdict, command::Action, event::Body};
+
+use crate::{deciding::activate, world::*};
+
+const PACKS: &str =
+    concat!(include_str!("../../../client/rules/proofline.cedar"), include_str!("../../../client/rules/coding-agents.cedar"));
+
+struct Governed {
+    world: World,
+    collector: Collector,
+}
+
+impl Governed {
+    fn under(version: u32) -> Self {
+        let (world, collector) = World::with_collector();
+        let mut governed = Self { world, collector };
+        governed.raise(version);
+        activate(&mut governed.world, PACKS).unwrap();
+        governed
+    }
+
+    fn raise(&mut self, to: u32) {
+        self.world.command(&[ALICE, BOB], Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: String::new() })).unwrap();
+    }
+
+    fn ask(&mut self, event: v1::Event) -> (u64, v1::EventReceipt) {
+        let mut receipt = self.collector.append(&mut self.world, vec![v1::Event { observed_unix_ns: self.world.now, ..event }]).unwrap();
+        (receipt.first_index, receipt.events.remove(0))
+    }
+
+    fn verdict(&mut self, event: v1::Event) -> Verdict {
+        self.ask(event).1.verdict()
+    }
+
+    /// Has a call approved and run, and returns the command that withdraws its approval.
+    fn approve(&mut self, event: v1::Event) -> Action {
+        let (intent_index, receipt) = self.ask(event.clone());
+        assert_eq!(receipt.verdict(), Verdict::RequireApproval);
+        let (tenant_id, session_id, reason) = (TENANT.to_owned(), event.session.clone().unwrap().session_id, "seen".to_owned());
+        let withdrawal =
+            v1::WithdrawApproval { tenant_id, session_id, intent_index, action_digest: receipt.action_digest.to_vec(), reason };
+        let v1::WithdrawApproval { tenant_id, session_id, action_digest, reason, .. } = withdrawal.clone();
+        let (verdict, expires_unix_ns) = (Verdict::Allow.into(), self.world.now + 600 * SECOND_NS);
+        let approval = v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, verdict, expires_unix_ns, reason };
+        let key = Some(v1::OperatorKey {
+            operator_id: "ann".to_owned(),
+            public_key: public(&key(77)),
+            roles: vec![v1::OperatorRole::Responder.into()],
+            subject: "ann".to_owned(),
+        });
+        // It is registered already from the second approval on.
+        drop(self.world.command(&[ALICE, BOB], Action::RegisterOperator(v1::RegisterOperator { operator: key })));
+        self.world.command(&[("ann", 77)], Action::ResolveApproval(approval)).unwrap();
+        assert_eq!(self.verdict(event), Verdict::Allow);
+        Action::WithdrawApproval(withdrawal)
+    }
+
+    fn assert_replays(&self) {
+        let mut replay = Replay::new().unwrap();
+        self.world.entries().into_iter().for_each(|entry| replay.push(entry.into()).unwrap());
+        assert_eq!(replay.finish().unwrap().0.state_digest(), self.world.ledger.state_digest());
+    }
+}
+
+fn resource(uri: &str, tags: &[&str], environment: Environment) -> v1::Resource {
+    let tags = tags.iter().map(|it| (*it).to_owned()).collect();
+    v1::Resource { uri: uri.to_owned(), tags, environment: environment.into(), ..Default::default() }
+}
+
+fn call(session: &str, tool: &str, resources: Vec<v1::Resource>) -> v1::Event {
+    let tool = Some(v1::Tool { name: tool.to_owned(), ..Default::default() });
+    let intent = v1::ActionIntent { tool, resources, action_digest: vec![8; 32], ..Default::default() };
+    v1::Event { body: Some(Body::ActionIntent(intent)), ..event(session, "agent") }
+}
+
+fn asking(session: &str, tool: &str, uris: &[&str]) -> v1::Event {
+    call(session, tool, uris.iter().map(|uri| resource(uri, &["ask-first"], Environment::Development)).collect())
+}
+
+#[test]
+fn an_approval_covers_its_agent_tool_and_resources_until_it_expires() {
+    let mut log = Governed::under(3);
+    log.approve(asking("s", "comment", &["shop"]));
+    assert_eq!(log.verdict(asking("t", "comment", &["shop"])), Verdict::Allow);
+    let other_agent = v1::Event { attribution: event("u", "other").attribution, ..asking("u", "comment", &["shop"]) };
+    for uncovered in [asking("t", "merge", &["shop"]), asking("t", "comment", &["shop", "billing"]), other_agent] {
+        assert_eq!(log.verdict(uncovered), Verdict::RequireApproval);
+    }
+    log.world.now += APPROVAL_COVERS_NS - 60 * SECOND_NS;
+    assert_eq!(log.verdict(asking("v", "comment", &["shop"])), Verdict::Allow);
+    log.world.now += 60 * SECOND_NS;
+    assert_eq!(log.verdict(asking("v", "comment", &["shop"])), Verdict::RequireApproval, "using it does not renew it");
+    log.assert_replays();
+}
+
+#[test]
+fn a_confirmed_or_cut_resource_opens_nothing() {
+    let mut log = Governed::under(3);
+    log.approve(call("s", "Bash", vec![resource("reset", &["ask-first", "confirm"], Environment::Development)]));
+    log.approve(asking("s", "Bash", &["[cut: 2 more]"]));
+    for uri in ["reset", "[cut: 2 more]"] {
+        assert_eq!(log.verdict(asking("t", "Bash", &[uri])), Verdict::RequireApproval, "{uri}");
+    }
+}
+
+#[test]
+fn a_withdrawal_ends_what_a_used_approval_covers() {
+    let mut log = Governed::under(3);
+    let withdrawal = log.approve(asking("s", "Bash", &["push"]));
+    log.world.command(&[RESPONDER], withdrawal.clone()).unwrap();
+    assert_eq!(log.verdict(asking("t", "Bash", &["push"])), Verdict::RequireApproval);
+    assert!(matches!(log.world.command(&[RESPONDER], withdrawal), Err(Refusal::AlreadyDone { .. })));
+    log.assert_replays();
+}
+
+#[test]
+fn the_packs_work_under_version_2_and_use_the_new_facts_after_the_upgrade() {
+    let mut log = Governed::under(2);
+    log.approve(asking("s", "Bash", &["push"]));
+    log.world.now += 2 * APPROVAL_COVERS_NS;
+    assert_eq!(log.verdict(asking("t", "Bash", &["push"])), Verdict::Allow);
+    log.raise(3);
+    assert_eq!(log.verdict(asking("t", "Bash", &["push"])), Verdict::RequireApproval);
+    log.assert_replays();
+}
+
+#[test]
+fn only_resources_outside_development_suspend_a_session() {
+    for (environment, expected) in [(Environment::Development, Verdict::Allow), (Environment::Staging, Verdict::Deny)] {
+        let mut log = Governed::under(3);
+        log.ask(call("parent", "Bash", Vec::new()));
+        for batch in 0..60 {
+            let files = (0..35).map(|file| resource(&format!("file:{batch}/{file}"), &[], environment));
+            let mut edits = call(&format!("child-{}", batch / 2), "Edit", files.collect());
+            edits.session.as_mut().unwrap().parent_session_id = "parent".to_owned();
+            assert_eq!(log.verdict(edits), Verdict::Allow);
+        }
+        assert_eq!(log.verdict(call("parent", "WebFetch", vec![resource("web:docs", &[], Environment::Unspecified)])), expected);
+    }
+}

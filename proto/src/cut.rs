@@ -1,0 +1,7 @@
+//! The placeholder for resources that did not fit into an event.
+
+/// Returns whether a URI is that of a placeholder: `[cut: N more]`.
+#[must_use]
+pub fn is_placeholder(uri: &str) -> bool {
+    uri.starts_with("[cut: ") && uri.ends_with(" more]")
+}
