@@ -200,7 +200,7 @@ fn is_write(verb: ActionVerb) -> bool {
 }
 
 /// A message counts as egress unless it is marked as internal.
-fn sends_out(intent: &v1::ActionIntent) -> bool {
+pub(crate) fn sends_out(intent: &v1::ActionIntent) -> bool {
     match intent.verb() {
         ActionVerb::NetworkEgress => true,
         ActionVerb::MessageSend => intent.egress() != v1::Egress::Internal,

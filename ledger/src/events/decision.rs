@@ -31,8 +31,14 @@ pub(crate) fn decide<S: Store>(
     let mut deciding = DecisionBuilder { event, agent, index: ledger.log.next(), findings: Vec::new(), verdict: Verdict::Allow };
     deciding.built_in(ledger, cover, observed);
     let ruled = match observed.first.as_ref().and_then(|first| first.decision.as_ref()) {
+        Some(before) if observed.first.as_ref().is_some_and(|first| first.can_be_stopped) => {
+            deciding.as_before(before);
+            let is_new =
+                |it: &RuleMatch| it.consequence != Consequence::Alert && before.findings.iter().all(|known| known.rule_id != it.rule.id);
+            deciding.by_rules(ledger, writes, observed, is_new)?
+        }
         Some(before) => deciding.as_before(before),
-        None => deciding.by_rules(ledger, writes, observed)?,
+        None => deciding.by_rules(ledger, writes, observed, |_| true)?,
     };
     deciding.bound_findings();
     Ok(v1::Decision {
@@ -113,17 +119,18 @@ impl DecisionBuilder<'_> {
         self.verdict = Verdict::Deny;
     }
 
-    /// Evaluates the active rules. Returns the action digest if the action needs an approval.
+    /// Evaluates the active rules, and applies the matches that count. Returns the action digest if the action needs an approval.
     fn by_rules<S: Store>(
         &mut self,
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,
         observed: &Observation<'_>,
+        counts: impl Fn(&RuleMatch) -> bool,
     ) -> Result<Option<Hash>, StoreFault> {
         let Some(rules) = &ledger.rules else { return Ok(None) };
         let mut to_approve = Vec::new();
         let mut spoke = false;
-        let fired: Vec<RuleMatch> = rules.fired(&observed.facts).iter().map(RuleMatch::of).collect();
+        let fired: Vec<RuleMatch> = rules.fired(&observed.facts).iter().map(RuleMatch::of).filter(counts).collect();
         for it in fired {
             spoke = true;
             if it.rule.mode == Mode::Observe {

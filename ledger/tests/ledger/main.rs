@@ -29,6 +29,7 @@ mod pinned;
 mod proofs;
 mod replays;
 mod rules;
+mod second_report;
 mod second_version;
 mod sessions;
 mod succession;

@@ -9,6 +9,7 @@ use prost::Message;
 use v1::event::Body;
 
 use super::{SECOND_NS, intent_in};
+use crate::act;
 use crate::ids::EntryIndex;
 use crate::key::{self, RowKey};
 use crate::sets;
@@ -64,6 +65,8 @@ pub(crate) struct FirstReport {
     pub(crate) index: EntryIndex,
     /// The original decision, if it also applies to this report.
     pub(crate) decision: Option<v1::Decision>,
+    /// That decision was ALLOW and the call has not run yet, so rules that only this report matches can still stop it.
+    pub(crate) can_be_stopped: bool,
 }
 
 /// The intent of an outcome, read from its entry.
@@ -86,7 +89,11 @@ impl IntentRecord {
     pub(crate) fn first<S: Store>(&self, writes: &WriteSet<'_, S>, event: &v1::Event) -> Result<Option<FirstReport>, StoreFault> {
         let first = self.resolves();
         let is_open = || writes.has(Table::Unresolved, &sets::unresolved(&event.tenant_id, first));
-        Ok(if self.same_call_as == 0 || is_open()? { None } else { Some(FirstReport { index: first, decision: None }) })
+        Ok(if self.same_call_as == 0 || is_open()? {
+            None
+        } else {
+            Some(FirstReport { index: first, decision: None, can_be_stopped: false })
+        })
     }
 }
 
@@ -179,7 +186,8 @@ impl FirstReport {
         event: &v1::Event,
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((decision, first)) = intent_in(ledger, writes, index)?.filter(|(_, first)| says_no_more(again, first)) else {
+        let version = ledger.log.version;
+        let Some((decision, first)) = intent_in(ledger, writes, index)?.filter(|(_, first)| says_no_more(again, first, version)) else {
             return Ok(None);
         };
         let holds = match decision.verdict() {
@@ -190,19 +198,23 @@ impl FirstReport {
             // An approval or a step-up may have happened since.
             v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
         };
-        Ok(Some(Self { index, decision: Some(decision).filter(|_| holds) }))
+        let can_be_stopped = version >= 3 && decision.verdict() == v1::Verdict::Allow && !is_telemetry(event);
+        Ok(Some(Self { index, decision: Some(decision).filter(|_| holds), can_be_stopped }))
     }
 }
 
 /// Returns whether a report is telemetry with unreliable arguments: exporters omit them, and agents' exporters also truncate and rewrite
 /// them.
 fn is_inexact(event: &v1::Event, intent: &v1::ActionIntent) -> bool {
-    let is_telemetry = event.correlation.as_ref().is_some_and(|it| it.protocol == TELEMETRY);
-    is_telemetry && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
+    is_telemetry(event) && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
+}
+
+fn is_telemetry(event: &v1::Event) -> bool {
+    event.correlation.as_ref().is_some_and(|it| it.protocol == TELEMETRY)
 }
 
 /// Returns whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
-fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent) -> bool {
+fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32) -> bool {
     let tool = |of: &v1::ActionIntent| of.tool.clone().unwrap_or_default();
     let (tool, known) = (tool(again), tool(first));
     let is_same_tool = tool.name == known.name && (tool.server_id.is_empty() || tool.server_id == known.server_id);
@@ -213,5 +225,24 @@ fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent) -> bool {
         && (again.egress() == v1::Egress::Unspecified || again.egress == first.egress)
         && again.amount_minor <= first.amount_minor
         && again.requested_records <= first.requested_records
-        && again.resources.iter().all(|it| first.resources.contains(it))
+        && if version >= 3 {
+            let definitions = [&tool.definition_sha256, &known.definition_sha256];
+            (definitions.iter().any(|it| it.is_empty()) || tool.definition_sha256 == known.definition_sha256)
+                && (!act::sends_out(again) || act::sends_out(first))
+                && again.resources.iter().all(|it| first.resources.iter().any(|known| is_no_stricter(it, known)))
+        } else {
+            again.resources.iter().all(|it| first.resources.contains(it))
+        }
+}
+
+/// Returns whether a resource is the one that the first report named, with no attribute added or raised. Reporters may have different maps.
+fn is_no_stricter(again: &v1::Resource, first: &v1::Resource) -> bool {
+    let agrees = |again: &str, first: &str| again.is_empty() || again == first;
+    again.uri == first.uri
+        && again.classification <= first.classification
+        && again.environment <= first.environment
+        && (again.kind() == v1::ResourceKind::Unspecified || again.kind == first.kind)
+        && agrees(&again.system, &first.system)
+        && agrees(&again.region, &first.region)
+        && again.tags.iter().all(|tag| first.tags.contains(tag))
 }
