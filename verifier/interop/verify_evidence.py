@@ -473,7 +473,16 @@ class Answer:
                     raise Wrong("session-roots", f"at entry {entry.index}")
 
     def completeness(self):
-        return "complete" if self.ended else "incomplete"
+        return "complete" if self.ended and not self.lacks_resources() else "incomplete"
+
+    def lacks_resources(self):
+        """Whether the query is about resources, and an entry of the answer lists only some of its own."""
+        of, affected = self.question, {entry_keys.RESOURCE, entry_keys.SYSTEM}
+        reaches = of["direction"] in (entry_keys.DOWN, entry_keys.BOTH) and of["depth"] and (not of["kinds"] or affected & set(of["kinds"]))
+        if not reaches and not any(start["dimension"] in affected for start in of["starts"]):
+            return False
+        keys = (key for index in self.found if index in self.known for key in self.known[index].carried)
+        return any(kind == entry_keys.RESOURCE and value.startswith("[cut: ") and value.endswith(" more]") for kind, _, value in keys)
 
 
 def verify_evidence(data, policy, held):

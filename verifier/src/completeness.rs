@@ -6,6 +6,7 @@
 
 mod answer;
 mod batch_parts;
+mod cut_resources;
 mod entry_keys;
 mod fault;
 mod key;
@@ -19,6 +20,7 @@ mod span;
 mod walk;
 mod window;
 
+pub use cut_resources::CutResources;
 pub use answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
 pub use batch_parts::BatchPartError;
 pub(crate) use batch_parts::{batch_id_of_event, batch_id_of_statement, check_unsigned};

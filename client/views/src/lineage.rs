@@ -7,12 +7,12 @@ mod result;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
-use proofline_client::TracedPage;
+use proofline_client::{CallError, TracedPage};
 use proofline_proto::{
-    logs,
+    cut, logs,
     v1::{self, Dimension, LineageDirection},
 };
-use proofline_verifier::{Checkpoint, DEPTH_MAX, LogEntry, describe::QuantityTally, dimension_name};
+use proofline_verifier::{Checkpoint, CutResources, DEPTH_MAX, LogEntry, describe::QuantityTally, dimension_name};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
@@ -34,6 +34,46 @@ pub async fn trace(
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
     let (purpose, query) = (names::query_purpose(&query, &purpose, connection)?, names::query(query, connection).await?);
+    let starts = cut_keys(&query, connection).await?;
+    let of_cut = v1::LineageQuestion { starts, direction: LineageDirection::Unspecified.into(), depth: 0, ..query.clone() };
+    let mut cut = CutResources::default();
+    let mut count = |traced: &TracedPage| traced.verified.found.iter().for_each(|one| cut.add(&one.entry));
+    let result = read_pages(query, purpose.clone(), connection, |traced, origin| {
+        count(traced);
+        each(traced, origin)
+    })
+    .await?;
+    if !of_cut.starts.is_empty() {
+        read_pages(of_cut, purpose, connection, |traced, _| {
+            count(traced);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(QueryResult { resource_gap: cut.gap(&result.summary.question), ..result })
+}
+
+/// For a query that starts at resources or systems, returns the keys of the entries whose resources were cut: any of them may belong to the
+/// result. A key is left out if the node reports no such entry.
+pub async fn cut_keys(query: &v1::LineageQuestion, connection: &Connection) -> Result<Vec<v1::Key>> {
+    let affected = query.starts.iter().filter(|start| matches!(start.dimension(), Dimension::Resource | Dimension::System));
+    let tenants: BTreeSet<_> = affected.map(|start| start.tenant_id.as_str()).collect();
+    let mut keys: Vec<_> = tenants.into_iter().map(|tenant| key(tenant, Dimension::System, cut::SYSTEM)).collect();
+    keys.retain(|key| !query.starts.contains(key));
+    match connection.count_keys(&keys, 0).await {
+        Ok(counts) => Ok(keys.into_iter().zip(counts).filter(|(_, count)| count.entries > 0).map(|(key, _)| key).collect()),
+        // Nodes of the first release cannot count, so the query has to show it.
+        Err(error) if matches!(error.downcast_ref(), Some(CallError::Refused(_))) => Ok(keys),
+        Err(error) => Err(error),
+    }
+}
+
+async fn read_pages(
+    query: v1::LineageQuestion,
+    purpose: String,
+    connection: &Connection,
+    mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
+) -> Result<QueryResult> {
     let request =
         v1::TraceLineageRequest { question: Some(query), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
     let mut pages = connection.client.trace(connection.policy()?, request).await?;
@@ -52,7 +92,7 @@ pub async fn trace(
         each(&traced, &origin)?;
     }
     let segments = pages.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
-    Ok(QueryResult { summary: pages.finish().context("the ledger's answer has no page")?, segments })
+    Ok(QueryResult { summary: pages.finish().context("the ledger's answer has no page")?, segments, resource_gap: None })
 }
 
 /// Returns the verified entries that carry one of the keys, in log order. Without keys, every entry of the window.

@@ -134,6 +134,11 @@ fn walk(
         AnswerExtent::Complete => Completeness::Complete,
         AnswerExtent::CutShort { .. } => Completeness::Incomplete,
     };
+    if let Some(gap) = pages.resource_gap() {
+        report.facts.retain(|fact| fact.name != "complete");
+        report.facts.push(Fact { name: "incomplete", value: gap });
+        report.completeness = Completeness::Incomplete;
+    }
     pages.stretches.iter().filter_map(LogSegment::passed_end).for_each(|end| facts::add_loss(report, &end));
     Some(pages.summary.question)
 }

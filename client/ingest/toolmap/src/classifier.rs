@@ -431,6 +431,7 @@ fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
         let tags: BTreeSet<_> = rest.iter().flat_map(|it| &it.tags).cloned().collect();
         resources.push(v1::Resource {
             uri: format!("[cut: {} more]", rest.len()),
+            system: proofline_proto::cut::SYSTEM.to_owned(),
             classification,
             environment,
             tags: tags.into_iter().collect(),

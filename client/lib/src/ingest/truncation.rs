@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fmt, sync::LazyLock};
 
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{cut, v1::{self, event::Body}};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
 
@@ -67,7 +67,7 @@ pub fn exceeded_limit(event: &v1::Event) -> Option<ExceededLimit> {
 /// Shortens an event until it is within the size limits. One that is within them is returned unchanged.
 ///
 /// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`. In a list of resources that value
-/// has the highest classification and environment of those that it replaces, and their tags.
+/// has the highest classification and environment of those that it replaces, their tags, and the system `[cut]`.
 #[must_use]
 pub fn truncate_event(event: v1::Event) -> v1::Event {
     if exceeded_limit(&event).is_none() {
@@ -167,7 +167,7 @@ fn more<T>(rest: &[T]) -> String {
 }
 
 fn merge_resources(rest: Vec<v1::Resource>) -> v1::Resource {
-    let mut merged = v1::Resource { uri: more(&rest), ..Default::default() };
+    let mut merged = v1::Resource { uri: more(&rest), system: cut::SYSTEM.to_owned(), ..Default::default() };
     let mut tags = BTreeSet::new();
     for resource in rest {
         merged.classification = merged.classification.max(resource.classification);

@@ -14,6 +14,8 @@ pub struct QueryResult {
     pub summary: AnswerSummary,
     /// Empty while the ledger has one log.
     pub segments: Vec<LogSegment>,
+    /// Which entries list only some of their resources, if that matters to the query.
+    pub resource_gap: Option<String>,
 }
 
 /// Whether a result is proven to have every matching entry.
@@ -39,7 +41,7 @@ impl QueryResult {
     }
 
     pub fn completeness(&self) -> Completeness {
-        QuerySummary::from(&self.summary).completeness
+        self.query_summary().completeness
     }
 
     /// Says why the result is complete, or what is missing.
@@ -48,7 +50,16 @@ impl QueryResult {
         if losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from }) {
             "entries of the window are lost; what survived is here".to_owned()
         } else {
-            QuerySummary::from(&self.summary).detail
+            self.query_summary().detail
+        }
+    }
+
+    /// Returns the summary without the parts in each log.
+    pub fn query_summary(&self) -> QuerySummary {
+        let summary = QuerySummary::from(&self.summary);
+        match self.resource_gap.clone().filter(|_| summary.completeness == Completeness::Complete) {
+            Some(detail) => QuerySummary { completeness: Completeness::Incomplete, detail, ..summary },
+            None => summary,
         }
     }
 
@@ -61,7 +72,7 @@ impl QueryResult {
 impl Serialize for QueryResult {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stretches = self.segments.iter().map(SegmentSummary::from).collect();
-        QuerySummary { detail: self.detail(), stretches, ..(&self.summary).into() }.serialize(serializer)
+        QuerySummary { detail: self.detail(), stretches, ..self.query_summary() }.serialize(serializer)
     }
 }
 

@@ -12,7 +12,7 @@ use super::logs::BundleLog;
 use super::members::BundleMembers;
 use super::payloads::{PayloadError, PayloadVerifier};
 use crate::checkpoint::Checkpoint;
-use crate::completeness::{AnswerError, AnswerSummary, LogSegment, SpanVerifier, VerifiedPage, batch_id_of_event, batch_id_of_statement};
+use crate::completeness::{AnswerError, AnswerSummary, CutResources, LogSegment, SpanVerifier, VerifiedPage, batch_id_of_event, batch_id_of_statement};
 use crate::consistency::ConsistencyError;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -115,6 +115,7 @@ struct PageCounts {
     checked_facts: u64,
     missing_facts: u64,
     signed_by_nodes: u64,
+    cut: CutResources,
 }
 
 /// The pages of a file that passed every check.
@@ -126,6 +127,11 @@ pub(super) struct CheckedPages {
 }
 
 impl CheckedPages {
+    /// Says which entries list only some of their resources, if that matters to the query.
+    pub(super) fn resource_gap(&self) -> Option<String> {
+        self.seen.cut.gap(&self.summary.question)
+    }
+
     /// Returns the additional claims that these pages leave unproven.
     pub(super) fn not_proven(&self) -> Vec<NotProven> {
         let open = [
@@ -186,6 +192,7 @@ impl<'a> PageVerifier<'a> {
         }
         for one in &verified.found {
             self.verify_entry(&one.entry, registry)?;
+            self.seen.cut.add(&one.entry);
             self.payloads.check(self.members, &one.entry)?;
         }
         on_page(&verified);

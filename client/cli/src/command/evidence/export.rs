@@ -16,7 +16,7 @@ use proofline_verifier::{
 };
 use proofline_views::{
     Connection,
-    lineage::QuerySummary,
+    lineage::QueryResult,
     report::evidence::{EvidenceExport, FileVerification},
 };
 
@@ -100,7 +100,9 @@ pub(crate) async fn export(
 ) -> Result<(CommandOutput, Integrity)> {
     let arguments =
         ExportOptions { purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?, ..arguments };
-    let question = proofline_views::names::query(question, connection).await?;
+    let mut question = proofline_views::names::query(question, connection).await?;
+    let of_cut = proofline_views::lineage::cut_keys(&question, connection).await?;
+    question.starts.extend(of_cut);
     let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
     let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
@@ -126,7 +128,8 @@ pub(crate) async fn export(
         None => query_result::nothing_found(&summary).to_owned(),
     };
     let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
-    let (query, summary) = (order.asked, QuerySummary::from(&summary));
+    let resource_gap = checked.report.facts.iter().find(|fact| fact.name == "incomplete").map(|fact| fact.value.clone());
+    let (query, summary) = (order.asked, QueryResult { summary, segments: Vec::new(), resource_gap }.query_summary());
     let (exit, control_entries) = (query_result::exit_of(summary.completeness), control.map(|_| speaking.into()));
     let export = EvidenceExport {
         file: name,
