@@ -20,10 +20,10 @@ mod span;
 mod walk;
 mod window;
 
-pub use cut_resources::CutResources;
 pub use answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
 pub use batch_parts::BatchPartError;
 pub(crate) use batch_parts::{batch_id_of_event, batch_id_of_statement, check_unsigned};
+pub use cut_resources::CutResources;
 pub use entry_keys::EntryKeys;
 pub use fault::{AnswerError, AnswerFault};
 pub use key::{EntryKey, KEY_ENTRY_CONTEXT, KeyHash, MAP_KEY_CONTEXT, dimension_name};

@@ -206,14 +206,14 @@ impl Tenant {
                 Ok(RequestState::Running(answer, self.run(Authorization::Permit(permit), pending.call)))
             }
             Ok(ProposalResult::Denied(decided)) => {
-                let answer = messages::denied(&pending.id, &decided);
+                let answer = self.explained(messages::denied(&pending.id, &decided)).await;
                 self.store
                     .put_idempotency_record(pending.key, IdempotencyRecord::new(pending.fingerprint, answer.clone()).encode(), now_s())
                     .await?;
                 Ok(RequestState::Completed(answer))
             }
             Ok(ProposalResult::ApprovalNeeded(decided)) => {
-                let answer = messages::approval_needed(&pending.id, &decided);
+                let answer = self.explained(messages::approval_needed(&pending.id, &decided)).await;
                 let waits = PendingApproval::new(decided.index, &pending);
                 let record =
                     IdempotencyRecord { waits: Some(waits.clone()), ..IdempotencyRecord::new(pending.fingerprint, answer.clone()) };
@@ -222,7 +222,7 @@ impl Tenant {
             }
             // Once the person has signed in, the same request gets a different verdict.
             Ok(ProposalResult::StepUpNeeded(decided)) => {
-                Ok(RequestState::Retryable(messages::step_up(&pending.id, &decided, &self.config.sign_in)))
+                Ok(RequestState::Retryable(self.explained(messages::step_up(&pending.id, &decided, &self.config.sign_in)).await))
             }
             Ok(ProposalResult::Rejected(decided)) => Err(ApiError::rejected(decided.index, &decided.receipt)),
             Err(ProposeError::Append(AppendError::EventTooLarge { bytes, .. })) => {
@@ -234,6 +234,10 @@ impl Tenant {
                 self.fail_open(pending).await
             }
         }
+    }
+
+    async fn explained(&self, answer: AuthorizationResponse) -> AuthorizationResponse {
+        messages::explained(answer, self.rules.current().await.as_deref())
     }
 
     fn proposal(&self, pending: &PendingRequest, within: Duration) -> Result<Proposal, ApiError> {

@@ -229,15 +229,17 @@ async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, call
 fn denial_message(answer: &AuthorizationResponse) -> String {
     let rules: Vec<_> = answer.why.iter().map(|it| it.rule.as_str()).collect();
     let rules = if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") };
+    let explanation = answer.explanation.as_ref().map_or_else(String::new, |it| format!(" {it}"));
     match (answer.verdict, &answer.index) {
+        (Verdict::Deny, _) if answer.explanation.is_some() => format!("Proofline:{explanation}"),
         // Without `wait` the approval cannot be granted.
         (Verdict::RequireApproval, Some(index)) if answer.wait.is_some() => format!(
-            "Proofline: this call needs approval {index}, because of {rules}. A responder can grant it with `proofline approval grant \
+            "Proofline: this call needs approval {index}, because of {rules}.{explanation} A responder can grant it with `proofline approval grant \
              {index}`. Then try the same call again, with the same arguments."
         ),
         (Verdict::StepUp, _) => {
             let place = answer.sign_in.as_ref().map_or_else(String::new, |place| format!(" at {place}"));
-            format!("Proofline: {rules} requires that the person signs in again{place}. Then try the same call again.")
+            format!("Proofline: {rules} requires that the person signs in again{place}.{explanation} Then try the same call again.")
         }
         _ => format!("Proofline: {}", answer.message),
     }

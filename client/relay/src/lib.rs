@@ -34,6 +34,7 @@ mod remote;
 mod report_body;
 mod request;
 mod response;
+mod rule_cache;
 mod serve;
 mod session_monitor;
 mod sign_in;

@@ -15,6 +15,9 @@ pub(crate) struct AuthorizationResponse {
     pub(crate) go: bool,
     pub(crate) verdict: Verdict,
     pub(crate) message: String,
+    /// Why the call was stopped and what to do instead, from the descriptions of the rules that decided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) explanation: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) why: Vec<Finding>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

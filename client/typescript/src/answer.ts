@@ -12,6 +12,8 @@ export interface Answer {
   readonly rules: readonly string[];
   readonly index: string | undefined;
   readonly sign_in: string | undefined;
+  /** Why the call was stopped and what to do instead, if the rules say so. */
+  readonly explanation?: string;
 }
 
 /** The call must not run. `message` says why, in words for an agent. */
@@ -19,7 +21,8 @@ export class NotAllowed extends Error {
   override readonly name: string = "NotAllowed";
 
   constructor(readonly answer: Answer) {
-    super(answer.message);
+    const { explanation, message, verdict } = answer;
+    super(explanation === undefined ? message : verdict === "deny" ? explanation : `${explanation} ${message}`);
   }
 
   /** The rules that spoke against the call. */
@@ -65,6 +68,7 @@ export function answerOf(id: string, said: Said): Answer {
     rules: why.map((finding) => text(finding["rule"]) ?? ""),
     index: text(said["index"]),
     sign_in: text(said["sign_in"]),
+    ...(typeof said["explanation"] === "string" ? { explanation: said["explanation"] } : {}),
   };
 }
 

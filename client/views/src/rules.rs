@@ -52,8 +52,12 @@ pub struct Activation {
 
 /// Fetches the set that an entry activated, or the one in force.
 pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result<WithBasis<ActivatedRules>> {
-    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0) };
-    let response = connection.client.call(|link: Link| async move { link.control_api().get_rules(request).await }).await?;
+    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0), ..Default::default() };
+    let call = |link: Link| {
+        let request = request.clone();
+        async move { link.control_api().get_rules(request).await }
+    };
+    let response = connection.client.call(call).await?;
     let activation = |summary: v1::RuleSetSummary| Activation {
         activated_index: summary.activated_index.into(),
         activated: describe::time(summary.activated_unix_ns),

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeSet, fmt, sync::LazyLock};
 
-use proofline_proto::{cut, v1::{self, event::Body}};
+use proofline_proto::{
+    cut,
+    v1::{self, event::Body},
+};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
 

@@ -30,7 +30,7 @@ class NotAllowed(Exception):
     """The call must not run. `str()` says why, in words for an agent."""
 
     def __init__(self, answer: Answer) -> None:
-        super().__init__(answer.message)
+        super().__init__(answer.for_model())
         self.answer = answer
 
     @property
@@ -66,6 +66,7 @@ class Answer:
     rules: list[str] = field(default_factory=list)
     index: str | None = None
     sign_in: str | None = None
+    explanation: str | None = None
 
     @classmethod
     def of(cls, id: str, said: Mapping[str, Any]) -> Answer:
@@ -73,7 +74,13 @@ class Answer:
         verdict = str(said.get("verdict", said.get("error", "")))
         # Only a plain true lets a call run.
         go = said.get("go") is True
-        return cls(id, go, verdict, str(said.get("message", "")), rules, said.get("index"), said.get("sign_in"))
+        return cls(id, go, verdict, str(said.get("message", "")), rules, said.get("index"), said.get("sign_in"), said.get("explanation"))
+
+    def for_model(self) -> str:
+        """Says why the call was stopped, and what to do instead."""
+        if not self.explanation:
+            return self.message
+        return self.explanation if self.verdict == "deny" else f"{self.explanation} {self.message}"
 
     def refusal(self) -> NotAllowed:
         kinds: dict[str, type[NotAllowed]] = {

@@ -82,6 +82,7 @@ fn each_member_and_word_is_described() {
         go: true,
         verdict: Verdict::Allow,
         message: String::new(),
+        explanation: text.clone(),
         why: vec![Finding { rule: String::new(), severity: String::new() }],
         index: text.clone(),
         contained: text.clone(),

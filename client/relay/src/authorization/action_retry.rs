@@ -46,7 +46,8 @@ impl Tenant {
             Some(first) => Ok(AuthorizationResponse { index: first.index, ..answer }),
             None => {
                 // The message may name a value of the call.
-                let record = serde_json::to_vec(&AuthorizationResponse { message: String::new(), ..answer.clone() }).unwrap_or_default();
+                let record = serde_json::to_vec(&AuthorizationResponse { message: String::new(), explanation: None, ..answer.clone() })
+                    .unwrap_or_default();
                 self.store.put_idempotency_record(key, record, now_s() + APPROVAL_KEPT_S).await?;
                 Ok(answer)
             }

@@ -1,8 +1,10 @@
 //! Builds authorization responses, with the messages that agents and people read.
 
 use proofline_client::ProposalDecision;
+use proofline_ledger::{Consequence, RuleSet};
 use proofline_proto::v1::{self, FindingKind};
 use proofline_tools::UnreadableValue;
+use proofline_verifier::rule_description;
 
 use crate::response::{AuthorizationResponse, Finding, Verdict};
 
@@ -13,6 +15,7 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
         go,
         verdict,
         message,
+        explanation: None,
         why: Vec::new(),
         index: None,
         contained: None,
@@ -44,6 +47,40 @@ fn rules(decision: &ProposalDecision) -> String {
     if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") }
 }
 
+/// Adds the explanation, unless it would say no more than the message.
+pub(super) fn explained(answer: AuthorizationResponse, set: Option<&RuleSet>) -> AuthorizationResponse {
+    AuthorizationResponse { explanation: set.and_then(|set| explanation(&answer, set)), ..answer }
+}
+
+fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> {
+    // A finding of no rule in the set is a built-in denial.
+    let findings = answer.why.iter().map(|finding| match set.rules().find(|rule| rule.id == finding.rule) {
+        Some(rule) => (finding.rule.as_str(), rule.consequence, rule.description.as_str()),
+        None => (finding.rule.as_str(), Consequence::Deny, rule_description(&finding.rule).unwrap_or_default()),
+    });
+    let with = |wanted: fn(Consequence) -> bool| findings.clone().filter(|(_, consequence, _)| wanted(*consequence)).collect::<Vec<_>>();
+    let (denying, asking) = (with(|it| it >= Consequence::Deny), with(|it| it == Consequence::RequireApproval));
+    let (label, deciding) = match answer.verdict {
+        Verdict::Deny if denying.is_empty() => ("Blocked, because an approver denied the call", asking),
+        Verdict::Deny => ("Blocked", denying),
+        Verdict::RequireApproval => ("Needs approval", asking),
+        Verdict::StepUp => ("Needs a new sign-in", with(|it| it == Consequence::StepUp)),
+        Verdict::Allow | Verdict::Unavailable => return None,
+    };
+    if deciding.is_empty() || (deciding.len() == answer.why.len() && deciding.iter().all(|(.., description)| description.is_empty())) {
+        return None;
+    }
+    let reason = |(id, _, description): (&str, Consequence, &str)| {
+        let description = description.trim_end_matches('.');
+        match description.split_once(". ") {
+            Some((why, advice)) => format!("{why} (rule {id}). {advice}."),
+            None if description.is_empty() => format!("rule {id}."),
+            None => format!("{description} (rule {id})."),
+        }
+    };
+    Some(format!("{label}: {}", deciding.into_iter().map(reason).collect::<Vec<_>>().join(" ")))
+}
+
 pub(super) fn allowed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     AuthorizationResponse { why: Vec::new(), ..decided(id, Verdict::Allow, decision, "allowed".to_owned()) }
 }
@@ -60,7 +97,9 @@ pub(super) fn unreadable(id: &str, decision: &ProposalDecision) -> Authorization
 pub(super) fn with_values(mut answer: AuthorizationResponse, values: &[UnreadableValue]) -> AuthorizationResponse {
     if !answer.go && !values.is_empty() {
         let values: Vec<_> = values.iter().map(ToString::to_string).collect();
-        answer.message = format!("{}. Give a plain number or id. {}", values.join("; "), answer.message);
+        for text in std::iter::once(&mut answer.message).chain(&mut answer.explanation) {
+            *text = format!("{}. Give a plain number or id. {text}", values.join("; "));
+        }
     }
     answer
 }
@@ -89,4 +128,31 @@ pub(super) fn step_up(id: &str, decision: &ProposalDecision, sign_in: &str) -> A
 
 pub(super) fn unavailable(id: &str) -> AuthorizationResponse {
     answer(id, Verdict::Unavailable, "the ledger is unreachable, and this tool may run without a verdict".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn explain(verdict: Verdict, rules: &[&str]) -> Option<String> {
+        let set = RuleSet::parse(
+            r#"@id("force") @containment("deny") @severity("high") @description("Rewrites history. Push to a new branch instead")
+            forbid(principal, action, resource) when { context.egress };
+            @id("first") @containment("require_approval") @severity("low") @description("First push")
+            forbid(principal, action, resource) when { context.egress };
+            @id("bare") @containment("deny") @severity("low") forbid(principal, action, resource) when { context.egress };"#,
+        );
+        let why = rules.iter().map(|rule| Finding { rule: (*rule).to_owned(), severity: String::new() }).collect();
+        explanation(&AuthorizationResponse { why, ..answer("q", verdict, String::new()) }, &set.unwrap())
+    }
+
+    #[test]
+    fn only_the_rules_that_decided_are_explained() {
+        let denial = explain(Verdict::Deny, &["first", "force"]).unwrap();
+        assert_eq!(denial, "Blocked: Rewrites history (rule force). Push to a new branch instead.");
+        assert_eq!(explain(Verdict::Deny, &["bare", "first"]).unwrap(), "Blocked: rule bare.");
+        assert_eq!(explain(Verdict::RequireApproval, &["first"]).unwrap(), "Needs approval: First push (rule first).");
+        assert!(explain(Verdict::Deny, &["first"]).unwrap().contains("an approver denied"));
+        assert_eq!(explain(Verdict::Deny, &["bare"]), None);
+    }
 }

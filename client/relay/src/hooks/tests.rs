@@ -114,6 +114,7 @@ fn a_refusal_says_what_helps() {
         go: false,
         verdict,
         message: "denied by no-drop".to_owned(),
+        explanation: None,
         why: Vec::new(),
         index: Some("17".to_owned()),
         contained: None,

@@ -140,15 +140,19 @@ pub(super) fn error(id: &Value, code: i32, why: &str) -> Value {
 pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> String {
     let rules: Vec<_> = answer.why.iter().map(|Finding { rule, .. }| rule.as_str()).collect();
     let rules = if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") };
+    let explanation = answer.explanation.as_ref().map_or_else(String::new, |it| format!(" {it}"));
     let more = match answer.verdict {
+        Verdict::Deny if answer.explanation.is_some() => {
+            return format!("The tool {tool:?} was not called.{explanation} Do not repeat this call.");
+        }
         Verdict::RequireApproval if answer.wait.is_some() => format!(
-            "{rules} requires an approval. A responder can grant it with `proofline approval grant {}`. Then call the tool again with the \
+            "{rules} requires an approval.{explanation} A responder can grant it with `proofline approval grant {}`. Then call the tool again with the \
              same arguments.",
             answer.index.as_deref().unwrap_or("INDEX")
         ),
         Verdict::StepUp => {
             let place = answer.sign_in.as_deref().map_or_else(String::new, |it| format!(" at {it}"));
-            format!("{rules} requires that the person you work for signs in again{place}. Then call the tool again.")
+            format!("{rules} requires that the person you work for signs in again{place}.{explanation} Then call the tool again.")
         }
         Verdict::Deny => format!("denied by {rules}. Do not try again; tell the person you work for."),
         Verdict::RequireApproval | Verdict::Allow | Verdict::Unavailable => answer.message.clone(),
@@ -174,6 +178,7 @@ mod tests {
             go: false,
             verdict,
             message: "nobody can".to_owned(),
+            explanation: None,
             why,
             index,
             contained: None,

@@ -51,6 +51,21 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
         .collect()
 }
 
+/// Returns the active rule set as collectors get it: only its summary if entry `known_index` activated it.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn active_rules(store: &impl Store, known_index: u64) -> Result<v1::GetRulesResponse, StoreFault> {
+    let mut response = v1::GetRulesResponse::default();
+    if let Some((summary, rules)) = rule_sets(store, 1)?.pop() {
+        if summary.activated_index != known_index {
+            response.rules = rules;
+        }
+        response.rule_set = Some(summary);
+    }
+    Ok(response)
+}
+
 /// Lists at most `limit` approval requests of a tenant, after the intent `after`.
 ///
 /// # Errors

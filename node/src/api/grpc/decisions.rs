@@ -22,7 +22,7 @@ use super::{
     status::unknown,
 };
 use crate::{
-    api::access::{Caller, Rpc, TenantScope},
+    api::access::{Caller, Rpc, TenantScope, check_collector},
     storage::state::StateDb,
 };
 
@@ -46,6 +46,11 @@ impl OpenLog {
 
 impl NodeContext {
     pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
+        if !request.collector_id.is_empty() {
+            self.check_begun()?;
+            check_collector(&self.state.view(), caller, &request.collector_id)?;
+            return self.read_applied(move |applied| listing::active_rules(applied, request.known_index)).await;
+        }
         // They judge the events of every tenant.
         self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
         let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;

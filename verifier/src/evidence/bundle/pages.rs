@@ -12,7 +12,9 @@ use super::logs::BundleLog;
 use super::members::BundleMembers;
 use super::payloads::{PayloadError, PayloadVerifier};
 use crate::checkpoint::Checkpoint;
-use crate::completeness::{AnswerError, AnswerSummary, CutResources, LogSegment, SpanVerifier, VerifiedPage, batch_id_of_event, batch_id_of_statement};
+use crate::completeness::{
+    AnswerError, AnswerSummary, CutResources, LogSegment, SpanVerifier, VerifiedPage, batch_id_of_event, batch_id_of_statement,
+};
 use crate::consistency::ConsistencyError;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;

@@ -117,3 +117,42 @@ async fn real_agents_relative_paths_and_searches_are_stopped() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
+    let relayed = guarded(&["proofline", "coding-agents"]).await;
+    let shell =
+        |command: &str| json!({ "session_id": "s", "cwd": "/home/dana/shop", "tool_name": "Bash", "tool_input": { "command": command } });
+    let both = || shell("git push origin topic && git push --force origin main");
+    // The first response may not wait until the rules are parsed.
+    let (until, mut denial) = (std::time::Instant::now() + super::WITHIN, hook(&relayed, "claude-code", both()).await.unwrap());
+    while !denial.contains("Blocked") && std::time::Instant::now() < until {
+        denial = hook(&relayed, "claude-code", both()).await.unwrap();
+    }
+    assert!(denial.contains("(rule code-rewrites). Push to a new branch") && !denial.contains("code-ask-first"), "{denial}");
+
+    let asked = hook(&relayed, "claude-code", shell("git push origin topic")).await.unwrap();
+    let index = asked.split("needs approval ").nth(1).unwrap().split(',').next().unwrap();
+    let scope = &relayed.governed.done(&["approval", "show", index, "--tenant", TENANT])["scope"];
+    assert!(scope["resources"][0].as_str().unwrap().contains("git push origin topic") && scope["until"].is_string(), "{scope}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_answer_is_complete_about_resources_that_were_cut() {
+    let relayed = guarded(&["proofline"]).await;
+    let files: Vec<_> = (100..200).map(|number| format!("f{number}")).collect();
+    let arguments = json!({ "command": format!("touch {}", files.join(" ")) });
+    let request = json!({ "session": "s", "tool": "Bash", "arguments": arguments, "cwd": "/srv/shop", "timeout_ms": 30_000 });
+    assert_eq!(relayed.call("POST", "/v1/ask", &request).await.1["go"], true);
+    let out = relayed.governed.world.plan().root.join("cut.evidence.zip").display().to_string();
+    let last = "file:/srv/shop/f199";
+    for command in [
+        &["lineage", "--resource", last][..],
+        &["session", "blast-radius", "s"],
+        &["evidence", "export", "--resource", last, "--out", &out],
+    ] {
+        let output = relayed.governed.proofline(&[command, &["--tenant", TENANT]].concat());
+        assert_eq!(output.status.code(), Some(4), "{command:?}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("only some of its resources"), "{command:?}: {output:?}");
+    }
+}
