@@ -274,6 +274,7 @@ impl RunningCluster {
         };
         self.govern(admin, &["alice"], v1::command::Action::RegisterServer(server)).await?;
         let activation = v1::ActivateRules {
+            bundle: None,
             rules: rules.to_owned(),
             engine: proofline_ledger::ENGINE.to_owned(),
             simulation_digest: vec![0; 32],

@@ -9,6 +9,7 @@ mod act;
 mod apply;
 mod apply_error;
 mod approval_scope;
+mod bundle;
 mod commands;
 mod endpoint;
 pub mod entry;
@@ -53,6 +54,7 @@ mod writes;
 
 pub use apply::{ApplyOutput, Outcome, note_size};
 pub use approval_scope::approval_scope;
+pub use bundle::{BundleFile, pack_bundle, unpack_bundle};
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
 pub use commands::outbox::{SignalRoute, foretell, message_id};

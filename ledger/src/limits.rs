@@ -74,10 +74,20 @@ pub const SESSION_LIST_MAX: usize = 64;
 pub const STANDING_CREDENTIAL_S: u64 = 12 * 3_600;
 /// Definitions of one tool that can be pinned at once.
 pub const TOOL_PINS_MAX: usize = 16;
-/// Most rules of a rule set.
+/// Most rules of a rule set before apply version 3.
 pub const RULES_MAX: usize = 200;
-/// Longest rule set, in bytes. The whole set is stored in its entry.
+/// Longest rule set before apply version 3, in bytes. The whole set is stored in its entry.
 pub const RULES_BYTES_MAX: usize = 48 * 1_024;
+/// Most rules of a rule set, from apply version 3 on.
+pub const BUNDLE_RULES_MAX: usize = 1_000;
+/// Most bytes of the rules and tool maps of one activation, inflated: 1 MiB.
+pub const BUNDLE_BYTES_MAX: usize = 1 << 20;
+/// Most files of one activation.
+pub const BUNDLE_FILES_MAX: usize = 32;
+/// Longest staged part of a bundle, in bytes.
+pub const BUNDLE_PART_BYTES_MAX: usize = 40 * 1_024;
+/// Most staged parts of one bundle.
+pub const BUNDLE_PARTS_MAX: usize = 32;
 /// Longest rule, in bytes, excluding comments. This bounds the parser's stack use.
 pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.

@@ -43,6 +43,7 @@ impl Rehearsal {
         let mut rehearsal = Self { ledger, store, now, tenants: BTreeSet::new(), nonces: 0 };
         rehearsal.apply(PreparedItem::Genesis(Box::new(genesis())))?;
         let activation = v1::ActivateRules {
+            bundle: None,
             rules: rules.to_owned(),
             engine: crate::ENGINE.to_owned(),
             simulation_digest: vec![0; 32],

@@ -324,6 +324,9 @@ pub(crate) struct RuleSetRow {
     pub(crate) simulation_digest: Vec<u8>,
     #[prost(fixed64, tag = "4")]
     pub(crate) activated_unix_ns: u64,
+    /// With its whole stream.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) bundle: Option<v1::RuleBundle>,
 }
 
 /// A row of [`Table::Approvals`].

@@ -32,7 +32,7 @@ pub(crate) use self::idempotency::stored_outcome;
 use crate::{
     caller::Caller,
     content::UnclaimedSweep,
-    event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_id},
+    event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_fingerprint, request_id},
     fault::Fault,
     open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall, ToolCall},
     request::{self, AuthorizationRequest, OutcomeReport},
@@ -61,9 +61,12 @@ impl Tenant {
     ) -> Result<AuthorizationResponse, ApiError> {
         let (id, within) = (request::id(request.id.as_deref())?, request.timeout()?);
         let (key, until) = (request_id(caller, &id), Instant::now() + within);
+        let maps = self.maps.active();
+        maps.check()?;
         let workspace = workspaces::of_request(&self.store, caller.name(), &request).await?;
         let PreparedIntent { mut event, arguments, unreadable } =
-            prepare_intent(&request, &id, caller, credential, &self.config, &self.tools, &workspace)?;
+            prepare_intent(&request, &id, caller, credential, &self.config, &maps.tools, &workspace)?;
+        let of_request = request_fingerprint(&request, &event);
         let legacy = self.legacy_approvals.intent(&self.store, &event, request.action_key.as_deref())?;
         let fingerprint = legacy
             .as_ref()
@@ -72,14 +75,16 @@ impl Tenant {
         self.content.privacy.filter(&mut event).map_err(Fault::from)?;
         let arguments = arguments.map(|exact| self.content.policy.bind_arguments(&mut event, &exact)).transpose().map_err(Fault::from)?;
         event.body = legacy.or(event.body);
+        maps.name_in(&mut event);
+        self.restore_approved_intent(&request, caller, &maps, &mut event).await?;
         let known = self.find_request(&key)?;
-        // After a crash, the fingerprint may be that of the intent as the lane's journal has it.
-        if known.fingerprint().is_some_and(|known| known != fingerprint)
+        // Earlier releases stored the fingerprint of the intent. After a crash, it may be that of the intent as the lane's journal has it.
+        if known.fingerprint().is_some_and(|known| known != of_request && known != fingerprint)
             && known.fingerprint() != Some(self.signed_fingerprint(&event).await?)
         {
             return Err(ApiError::reused(&id));
         }
-        let fingerprint = known.fingerprint().unwrap_or(fingerprint);
+        let fingerprint = known.fingerprint().unwrap_or(of_request);
         if let RequestLookup::Completed(remembered) = known {
             return Ok(messages::with_values(remembered.answer, &unreadable));
         }
@@ -91,7 +96,7 @@ impl Tenant {
         if open.fingerprint != fingerprint {
             return Err(ApiError::reused(&id));
         }
-        let call = Some(ToolCall { server: request.server, tool: request.tool, arguments: request.arguments, workspace });
+        let call = Some(ToolCall { server: request.server, tool: request.tool, arguments: request.arguments, workspace, maps });
         let pending = PendingRequest { id, key, fingerprint, caller: caller.name().to_owned(), event, arguments, call };
         Ok(messages::with_values(self.resolve(open, Some(pending), until, Duration::ZERO).await?, &unreadable))
     }
@@ -375,9 +380,9 @@ impl Tenant {
 
     fn outcome(&self, report: &OutcomeReport, call: Option<&ToolCall>) -> Result<v1::ActionOutcome, Fault> {
         let status = v1::OutcomeStatus::from(report.status);
-        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|ToolCall { server, tool, arguments, workspace }| {
+        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|ToolCall { server, tool, arguments, workspace, maps }| {
             let issuer = Pseudonyms::AsGiven;
-            CallClassifier::new(&self.tools, "", &issuer)
+            CallClassifier::new(&maps.tools, "", &issuer)
                 .in_workspace(workspace.clone())
                 .happen(&Call { server, tool, arguments }, report.result.as_ref())
         });

@@ -14,6 +14,9 @@ use proofline_tools::ToolMap;
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
 
+/// Marks a name in `tools` as that of a map which only the log has.
+pub(crate) const LOG_PREFIX: &str = "log:";
+
 /// The default listen address.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
 
@@ -110,7 +113,7 @@ pub struct TenantConfig {
     /// The vantage of recorded events. Default: `self-reported`, which is right for agents, their hooks and their telemetry.
     #[serde(default = "self_reported", deserialize_with = "vantage")]
     pub vantage: v1::Vantage,
-    /// Tool maps, by shipped name or as files. Later ones override earlier ones.
+    /// Tool maps: files, shipped names, or `log:NAME` for a map that only the log has. A map in the log replaces the shipped one of its name. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
     /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls that need approval are.
@@ -306,7 +309,7 @@ impl Config {
             *keys = directory.join(&*keys).display().to_string();
         }
         for map in self.tenants.iter_mut().flat_map(|it| &mut it.tools) {
-            if ToolMap::shipped(map).is_none() {
+            if ToolMap::shipped_files(map).is_none() && !map.starts_with(LOG_PREFIX) {
                 *map = directory.join(&*map).display().to_string();
             }
         }
@@ -369,18 +372,6 @@ pub(crate) fn redactor(config: &TenantConfig) -> Result<Redactor> {
         let context = || format!("cannot read the secret patterns in {}", path.display());
         redactor.with_patterns(&fs::read_to_string(path).with_context(context)?).with_context(context)
     })
-}
-
-/// Loads and merges a tenant's tool maps.
-pub(crate) fn tools(config: &TenantConfig) -> Result<ToolMap> {
-    config.tools.iter().try_fold(ToolMap::default(), |tools, map| Ok(tools.with(tool_map(map)?)))
-}
-
-fn tool_map(name: &str) -> Result<ToolMap> {
-    match ToolMap::shipped(name) {
-        Some(map) => Ok(map),
-        None => fs::read_to_string(name).with_context(|| name.to_owned())?.parse().with_context(|| format!("{name} is not a tool map")),
-    }
 }
 
 #[cfg(test)]

@@ -95,10 +95,20 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     if let Some(by) = &mut exact.attribution {
         by.credential = None;
     }
+    if let Some(correlation) = &mut exact.correlation {
+        correlation.tool_maps.clear();
+    }
     if let Some(session) = &mut exact.session {
         session.parent_event_id.clear();
     }
     Sha256::digest(exact.encode_to_vec()).into()
+}
+
+/// Like [`fingerprint`], but of the call as it was made and not of its meaning, so that a retry survives a change of tool maps.
+pub(crate) fn request_fingerprint(request: &AuthorizationRequest, event: &v1::Event) -> [u8; 32] {
+    let mut call = serde_json::json!([request.server, request.tool, request.call_id, request.arguments]);
+    call.sort_all_objects();
+    Sha256::new().chain_update(fingerprint(&v1::Event { body: None, ..event.clone() })).chain_update(call.to_string()).finalize().into()
 }
 
 /// Builds the event of a caller's report, without its content.

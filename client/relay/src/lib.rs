@@ -42,6 +42,7 @@ mod staleness;
 mod store;
 mod telemetry;
 mod tenant;
+mod tool_maps;
 mod upgrade;
 mod workspaces;
 

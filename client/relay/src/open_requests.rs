@@ -13,7 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::response::{ApiError, AuthorizationResponse};
+use crate::{
+    response::{ApiError, AuthorizationResponse},
+    tool_maps::ActiveMaps,
+};
 
 /// The authorization requests that are not completed.
 #[derive(Debug, Default)]
@@ -58,6 +61,8 @@ pub(crate) struct ToolCall {
     pub(crate) tool: String,
     pub(crate) arguments: Value,
     pub(crate) workspace: Workspace,
+    /// The maps that classified it, which also read its result.
+    pub(crate) maps: Arc<ActiveMaps>,
 }
 
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use proofline_proto::v1::{self, event::Body};
 use proofline_traces::{
-    EmitMarker, EventContent, ExporterId, FlushOutput, InputPosition, KnownIdentity, Pseudonyms, Span, SpanBuffer, SpanTimeouts, ToolMap,
+    EmitMarker, EventContent, ExporterId, FlushOutput, InputPosition, KnownIdentity, Pseudonyms, Span, SpanBuffer, SpanTimeouts,
     TraceSource, read_json, read_senders,
 };
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ use self::spool::SpooledDocument;
 pub(crate) use self::spool::{DocumentKeys, OtlpEncoding, RejectedRecords};
 use crate::{
     caller::Caller,
-    config::{TenantConfig, tools},
+    config::TenantConfig,
     content::TenantContent,
     event::{PROTOCOL, QueuedEvent, now_s},
     fault::Fault,
@@ -36,6 +36,7 @@ use crate::{
     response::ApiError,
     session_monitor::{self, CoverageReport, SessionMonitor, StateUpdate},
     store::{self, RelayStore, WriteOp},
+    tool_maps::{ActiveMaps, ToolMaps},
 };
 
 /// The capacity of the recorder's input queue.
@@ -93,7 +94,9 @@ pub(crate) struct TelemetryRecorder {
     /// By caller, too.
     monitors: HashMap<String, SessionMonitor>,
     config: TenantConfig,
-    tools: ToolMap,
+    maps: Arc<ToolMaps>,
+    /// The maps that the callers' sources have.
+    active: Arc<ActiveMaps>,
     /// Documents that cannot be decrypted, and are still on disk.
     lost: Vec<u64>,
     stores: TelemetryStores,
@@ -114,7 +117,7 @@ struct CallerTelemetry {
 
 impl TelemetryReceiver {
     /// Resumes from the state on disk.
-    pub(crate) fn open(config: &TenantConfig, stores: TelemetryStores) -> Result<(Self, TelemetryRecorder)> {
+    pub(crate) fn open(config: &TenantConfig, maps: &Arc<ToolMaps>, stores: TelemetryStores) -> Result<(Self, TelemetryRecorder)> {
         let (keys, records) = (Arc::clone(&stores.keys), Arc::clone(&stores.records));
         let (sender, arrived) = mpsc::channel(QUEUE_CAPACITY);
         let counts = Arc::new(TelemetryCounters::default());
@@ -124,7 +127,8 @@ impl TelemetryReceiver {
             callers: HashMap::new(),
             monitors: HashMap::new(),
             config: config.clone(),
-            tools: tools(config)?,
+            maps: Arc::clone(maps),
+            active: maps.active(),
             lost: Vec::new(),
             stores,
         };
@@ -214,13 +218,13 @@ impl TelemetryReceiver {
 
 /// Queues the events of all telemetry on the disk now, without waiting for further spans.
 pub(crate) async fn drain(config: &TenantConfig, stores: TelemetryStores) -> Result<()> {
-    let (_, mut recorder) = TelemetryReceiver::open(config, stores)?;
+    let (_, mut recorder) = TelemetryReceiver::open(config, &ToolMaps::open(config, &stores.records)?, stores)?;
     for (caller, speaker) in &mut recorder.callers {
         let mut has_more = true;
         while has_more {
             let taken = speaker.live.take(&speaker.source, now_s(), SpanTimeouts { others_s: 0, agent_s: 0, link_s: 0 }, true);
             has_more = taken.has_more;
-            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new()).write(&recorder.stores, &recorder.tools).await?;
+            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new()).write(&recorder.stores, &recorder.active).await?;
         }
     }
     Ok(())
@@ -257,7 +261,7 @@ impl TelemetryRecorder {
                 issuer: String::new(),
                 vantage: config.vantage,
                 pseudonyms: Pseudonyms::AsGiven,
-                tools: self.tools.clone(),
+                tools: self.active.tools.clone(),
                 own: KnownIdentity::default(),
             },
             live: SpanBuffer::default(),
@@ -270,6 +274,11 @@ impl TelemetryRecorder {
 
     /// Queues the events that are due, and returns whether more are due.
     async fn flush(&mut self, progress: &DeliveryProgress, queued: &impl Fn(&[v1::Event])) -> bool {
+        let active = self.maps.active();
+        if !Arc::ptr_eq(&active, &self.active) {
+            self.callers.values_mut().for_each(|speaker| speaker.source.tools = active.tools.clone());
+            self.active = active;
+        }
         let timeouts = SpanTimeouts {
             others_s: DUPLICATE_WAIT_S.min(self.config.agent_within_s),
             agent_s: self.config.agent_within_s,
@@ -292,7 +301,7 @@ impl TelemetryRecorder {
             watched += watching.len();
             let words = said.into_iter().map(|said| coverage_event(said, caller, &self.config)).collect();
             let mut batch = TelemetryBatch::new(caller, taken, words, kept);
-            while let Err(fault) = batch.write(&self.stores, &self.tools).await {
+            while let Err(fault) = batch.write(&self.stores, &self.active).await {
                 tracing::warn!(caller, "telemetry waits for the disk: {fault}");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -346,10 +355,11 @@ impl<'a> TelemetryBatch<'a> {
     }
 
     /// After a failure, a retry continues where this call stopped.
-    async fn write(&mut self, stores: &TelemetryStores, tools: &ToolMap) -> Result<(), Fault> {
+    async fn write(&mut self, stores: &TelemetryStores, maps: &ActiveMaps) -> Result<(), Fault> {
         while let Some((event, parts)) = self.mapped.front() {
             let mut event = event.clone();
-            content::resolve_paths(&mut event, parts, self.caller, tools, &stores.records)?;
+            content::resolve_paths(&mut event, parts, self.caller, &maps.tools, &stores.records)?;
+            maps.name_in(&mut event);
             self.events.extend(content::prepare(event, parts, self.caller, &stores.content, &stores.records)?);
             self.mapped.pop_front();
         }

@@ -8,12 +8,11 @@ use std::{
 use anyhow::{Context as _, Result};
 use proofline_client::{Client, Proposer};
 use proofline_proto::v1;
-use proofline_tools::ToolMap;
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{Config, TenantConfig, tools},
+    config::{Config, TenantConfig},
     containment::ContainmentCache,
     content::TenantContent,
     directory::TenantDirectory,
@@ -28,6 +27,7 @@ use crate::{
     staleness::StalenessCheck,
     store::{RelayStore, WriteOp},
     telemetry::TelemetryReceiver,
+    tool_maps::ToolMaps,
     upgrade::LegacyApprovals,
 };
 
@@ -42,7 +42,7 @@ const STALE_LINGERS: Duration = Duration::from_secs(15);
 pub(crate) struct Tenant {
     pub(crate) id: String,
     pub(crate) vantage: v1::Vantage,
-    pub(crate) tools: ToolMap,
+    pub(crate) maps: Arc<ToolMaps>,
     pub(crate) rules: Arc<RuleCache>,
     pub(crate) config: TenantConfig,
     pub(crate) client: Client,
@@ -75,12 +75,13 @@ impl Tenant {
         let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted, |lane| {
             directory.content.configure(lane)
         })?;
-        let (telemetry, teller) = TelemetryReceiver::open(config, directory.telemetry_stores(&records))?;
+        let maps = ToolMaps::open(config, &records)?;
+        let (telemetry, teller) = TelemetryReceiver::open(config, &maps, directory.telemetry_stores(&records))?;
 
         let tenant = Arc::new(Self {
             id: config.id.clone(),
             vantage: config.vantage,
-            tools: tools(config)?,
+            maps,
             rules: Arc::new(RuleCache::new(client.clone(), signer.name().collector_id.clone())),
             config: config.clone(),
             client: client.clone(),
@@ -100,6 +101,11 @@ impl Tenant {
         });
         tenant.resume(left)?;
         tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&tenant).follow_containments()));
+        if !config.tools.is_empty() {
+            let tenant = Arc::clone(&tenant);
+            let following = async move { tenant.maps.follow(&tenant.config, &tenant.client, &tenant.collector_id).await };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(following));
+        }
         tokio::spawn(Arc::clone(&tenant).expire_requests(stop.clone()));
         let noting = Arc::clone(&tenant);
         let teller = teller.run(Arc::clone(&tenant.progress), move |events| noting.note_queued(events));

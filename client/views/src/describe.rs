@@ -148,7 +148,13 @@ pub fn action_detail(action: &Action) -> String {
         Action::RegisterOutlet(it) => it.outlet.as_ref().map_or_else(String::new, outlet),
         Action::VerifyOutlet(it) if it.state.is_empty() => format!("verify outlet {}: {}", it.outlet_id, it.reason),
         Action::VerifyOutlet(it) => format!("verify outlet {} with state {:?}: {}", it.outlet_id, it.state, it.reason),
+        Action::ActivateRules(v1::ActivateRules { rules, bundle: Some(bundle), reason, .. }) => {
+            let bundled: u64 = bundle.files.iter().filter(|file| file.tool_maps.is_empty()).map(|file| file.size_bytes).sum();
+            let files: Vec<_> = bundle.files.iter().map(|file| format!("{} (SHA-256 {})", file.name, hex::encode(&file.sha256))).collect();
+            format!("activate rules ({} bytes) with {}: {reason}", bundled.saturating_add(rules.len() as u64), files.join(", "))
+        }
         Action::ActivateRules(it) => format!("activate rules ({} bytes): {}", it.rules.len(), it.reason),
+        Action::StageRules(it) => format!("stage a part of a rule bundle ({} bytes)", it.deflated.len()),
         Action::ResolveApproval(it) => {
             format!("{} what entry {} asks in session {}: {}", verdict(it.verdict()), it.intent_index, it.session_id, it.reason)
         }

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::{Context as _, Result};
 use proofline_client::Link;
-use proofline_ledger::{Mode, Rule, RuleProblem, RuleSet};
+use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{LogEntry, escape, rule_description};
 use schemars::JsonSchema;
@@ -34,6 +34,21 @@ pub struct ActivatedRules {
     engine: String,
     /// Newest first.
     pub activations: Vec<Activation>,
+    /// The files of the tool maps that were activated with the rules, in order.
+    pub tool_map_files: Vec<ToolMapFile>,
+    /// 0 from nodes before release 0.3.0.
+    #[serde(skip)]
+    pub apply_version: u32,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ToolMapFile {
+    pub name: String,
+    /// The maps that it is part of.
+    pub tool_maps: Vec<String>,
+    /// In hex.
+    pub sha256: String,
+    pub text: String,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -65,7 +80,21 @@ pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result
         simulation_digest: hex::encode(&summary.simulation_digest),
         summary,
     };
+    let mut tool_map_files = Vec::new();
+    if let Some(bundle) = &response.bundle {
+        let files =
+            unpack_bundle(&bundle.files, &bundle.deflated).context("the node sent damaged tool maps: ask another one with --node")?;
+        let shown = |(BundleFile { name, tool_maps, text }, listed): (_, &v1::BundledFile)| ToolMapFile {
+            name,
+            tool_maps,
+            sha256: hex::encode(&listed.sha256),
+            text,
+        };
+        tool_map_files.extend(files.into_iter().zip(&bundle.files).map(shown).filter(|file| !file.tool_maps.is_empty()));
+    }
     Ok(connection.reported(ActivatedRules {
+        tool_map_files,
+        apply_version: response.apply_version,
         rule_set: response.rule_set.map(activation),
         rules: response.rules,
         engine: response.engine,
@@ -184,6 +213,7 @@ impl RuleDescriptions {
 pub struct ActiveRules {
     pub set: Option<v1::RuleSetSummary>,
     pub text: String,
+    pub tool_map_files: Vec<ToolMapFile>,
     /// The most severe first.
     pub rules: Vec<(Rule, v1::KeyCount)>,
     /// From when findings count as recent: a day before the load.
@@ -202,6 +232,7 @@ impl ActiveRules {
         Ok(lineage::count(&keys, since_unix_ns, connection).await?.map(|counts| Self {
             set: active.rule_set.map(|it| it.summary),
             text: active.rules,
+            tool_map_files: active.tool_map_files,
             recent: counts.iter().enumerate().filter(|(_, count)| count.recent > 0).map(|(position, _)| position).collect(),
             rules: rules.into_iter().zip(counts).collect(),
             since_unix_ns,

@@ -1,13 +1,16 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
+use prost::Message as _;
 
+use crate::apply_error::ApplyError;
+use crate::bundle::unpack_bundle;
 use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::key;
-use crate::limits::REASON_BYTES_MAX;
+use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
 use crate::refusal::Refusal;
 use crate::row::{self, RuleSetRow};
 use crate::rules::{ENGINE, RuleSet};
@@ -19,6 +22,8 @@ use crate::writes::WriteSet;
 commands! { |ledger, writes, given|
     [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
         activate(ledger, writes, it, given.index);
+    [1 Registrar from 3] StageRules(it) of NoTenant, changes NoSigner =>
+        check_part(it);
     [2 Registrar from 1] RaiseApplyVersion(it) of NoTenant, changes NoSigner =>
         raise_version(ledger, writes, it, given.index);
 }
@@ -33,20 +38,60 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
     if rules.digest().0.as_slice() == row.digest { Ok(Some(rules)) } else { Err(damaged()) }
 }
 
+/// A part changes no state: an activation reads it from its entry.
+fn check_part(part: &v1::StageRules) -> Result<(), Refusal> {
+    if (1..=BUNDLE_PART_BYTES_MAX).contains(&part.deflated.len()) {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed("a part of a bundle has 1 to 40,960 bytes"))
+    }
+}
+
+/// Joins the staged parts of a bundle with its rest. Nodes sweep earlier logs at different times, so parts must be in this one.
+fn assemble<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, bundle: &v1::RuleBundle) -> Result<v1::RuleBundle, ApplyError> {
+    if bundle.part_indexes.len() > BUNDLE_PARTS_MAX {
+        return Err(Refusal::Malformed("a bundle has at most 32 staged parts").into());
+    }
+    let (next, mut deflated) = (ledger.log.next().0, Vec::new());
+    for &index in &bundle.part_indexes {
+        let is_here = index < next && logs::log_of(index) == logs::log_of(next);
+        let body = if is_here { ledger.log.core(writes, EntryIndex(index))?.and_then(|core| core.body) } else { None };
+        let command =
+            if let Some(v1::entry_core::Body::Command(signed)) = body { v1::Command::decode(&signed.command[..]).ok() } else { None };
+        let Some(v1::command::Action::StageRules(part)) = command.and_then(|it| it.action) else {
+            return Err(Refusal::UnknownSubject { what: "staged part of a bundle in entry", name: index.to_string() }.into());
+        };
+        deflated.extend_from_slice(&part.deflated);
+    }
+    deflated.extend_from_slice(&bundle.deflated);
+    Ok(v1::RuleBundle { files: bundle.files.clone(), part_indexes: Vec::new(), deflated })
+}
+
 /// Activates a rule set. The command becomes entry `index`.
 fn activate<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
     request: &v1::ActivateRules,
     index: EntryIndex,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     if request.engine != ENGINE {
-        return Err(Refusal::OtherRuleEngine { asked: request.engine.clone(), here: ENGINE });
+        return Err(Refusal::OtherRuleEngine { asked: request.engine.clone(), here: ENGINE }.into());
     }
     if request.simulation_digest.len() != 32 || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("an activation gives the 32-byte digest of a simulation, and a reason of at most 1,024 bytes"));
+        return Err(
+            Refusal::Malformed("an activation gives the 32-byte digest of a simulation, and a reason of at most 1,024 bytes").into()
+        );
     }
-    let rules = RuleSet::parse_under(&request.rules, ledger.log.version).map_err(|problems| Refusal::BadRules {
+    let bundle = request.bundle.as_ref().map(|bundle| assemble(ledger, writes, bundle)).transpose()?;
+    let files = bundle.as_ref().map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated)).transpose()?;
+    let text = match files.into_iter().flatten().find(|file| file.tool_maps.is_empty()) {
+        Some(_) if !request.rules.is_empty() => {
+            return Err(Refusal::Malformed("the rules are both in the command and in its bundle").into());
+        }
+        Some(file) => file.text,
+        None => request.rules.clone(),
+    };
+    let rules = RuleSet::parse_under(&text, ledger.log.version).map_err(|problems| Refusal::BadRules {
         problems: problems.len(),
         first: problems.first().map(ToString::to_string).unwrap_or_default(),
     })?;
@@ -54,10 +99,11 @@ fn activate<S: Store>(
         versions::check_in_force(2, ledger.log.version)?;
     }
     if !request.denies_everything && rules.denies_everything() {
-        return Err(Refusal::RulesDenyEverything);
+        return Err(Refusal::RulesDenyEverything.into());
     }
     let row = RuleSetRow {
-        rules: request.rules.clone(),
+        rules: text,
+        bundle,
         digest: rules.digest().0.to_vec(),
         simulation_digest: request.simulation_digest.clone(),
         activated_unix_ns: ledger.log.now().0,

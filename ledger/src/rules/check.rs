@@ -12,7 +12,7 @@ use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::policy_id;
 use super::statement::statements;
-use crate::limits::{RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
+use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
 
 /// The parts of a validated rule set.
 #[derive(Debug)]
@@ -63,7 +63,8 @@ fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let frame = frame()?;
-    if text.len() > RULES_BYTES_MAX {
+    let (bytes_max, rules_max) = if version >= 3 { (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX) } else { (RULES_BYTES_MAX, RULES_MAX) };
+    if text.len() > bytes_max {
         return Err(of_set(RuleFault::TooLong(text.len())));
     }
     let statements = statements(text);
@@ -76,7 +77,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
         return Err(of_set(RuleFault::Template));
     }
     let mut policies: Vec<Policy> = set.policies().cloned().collect();
-    if policies.len() > RULES_MAX {
+    if policies.len() > rules_max {
         return Err(of_set(RuleFault::TooMany(policies.len())));
     }
     // Cedar numbers policies in the order of the text: policy0, policy1, ...

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
+use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_BYTES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
 
 /// What is wrong with a rule set, and where.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -76,10 +76,10 @@ pub enum RuleFault {
     #[error("the rule has {0} bytes, and the limit is {RULE_BYTES_MAX}")]
     RuleTooLong(usize),
     /// There are too many rules.
-    #[error("the set has {0} rules, and the limit is {RULES_MAX}")]
+    #[error("the set has {0} rules, and the limit is {RULES_MAX}, or {BUNDLE_RULES_MAX} from apply version 3 on")]
     TooMany(usize),
     /// The text is too long.
-    #[error("the set has {0} bytes, and the limit is {RULES_BYTES_MAX}, because it must fit into one entry")]
+    #[error("the set has {0} bytes, and the limit is {RULES_BYTES_MAX}, or {BUNDLE_BYTES_MAX} from apply version 3 on")]
     TooLong(usize),
 }
 

@@ -19,6 +19,7 @@ pub fn alert(id: &str, condition: &str) -> String {
 
 pub fn activation(rules: &str) -> v1::ActivateRules {
     v1::ActivateRules {
+        bundle: None,
         rules: rules.to_owned(),
         engine: ENGINE.to_owned(),
         simulation_digest: vec![5; 32],

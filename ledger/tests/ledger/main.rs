@@ -9,6 +9,7 @@
 )]
 
 mod approval_scope;
+mod bundles;
 mod canonical;
 mod chains;
 mod checkpoints;

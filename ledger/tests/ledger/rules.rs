@@ -70,8 +70,9 @@ fn sets_that_are_too_deep_too_many_or_too_long_are_refused() {
         assert!(!problems(&alert("members", &format!("context{}", member.repeat(3_900 / member.len())))).is_empty(), "{member}");
     }
     let many: String = (0..=RULES_MAX).map(|number| alert(&format!("r{number}"), "context.owned")).collect();
-    assert!(problems(&many).contains("the set has 201 rules, and the limit is 200"));
-    let long = format!("// {}\n", "x".repeat(50_000));
+    assert!(RuleSet::parse(&many).is_ok());
+    assert!(RuleSet::parse_under(&many, 2).unwrap_err()[0].to_string().contains("the set has 201 rules, and the limit is 200"));
+    let long = format!("// {}\n", "x".repeat(1 << 20));
     assert!(problems(&long).contains("the limit"));
     assert!(
         problems("@id(\"t\") @containment(\"alert\") @severity(\"low\") forbid(principal == ?principal, action, resource);")

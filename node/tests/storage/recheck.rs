@@ -98,6 +98,7 @@ fn activation() -> peer::item::Item {
     let rules =
         r#"@id("starts") @containment("revoke_session") @severity("high") forbid(principal, action == Action::"run_started", resource);"#;
     let activation = v1::ActivateRules {
+        bundle: None,
         rules: rules.to_owned(),
         engine: proofline_ledger::ENGINE.to_owned(),
         simulation_digest: vec![1; 32],

@@ -102,6 +102,7 @@ commands! { |registry, index|
     [1 Registrar] DeclarePurpose(it) "purpose declared" => ();
     [1 Registrar] RegisterServer(it) "server registered" as change, names Server(&it.tenant_id, &it.server_id) => ();
     [1 Registrar] PinTool(it) "tool pinned" as change, names Tool(&it.tenant_id, &it.server_id, &it.tool_name) => ();
+    [1 Registrar] StageRules(it) "part of a rule bundle staged" => ();
     [1 Registrar] ResumeOutlet(it) "outlet resumed" => ();
     [1 Registrar] VerifyOutlet(it) "outlet verified" => ();
 

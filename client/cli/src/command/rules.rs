@@ -1,5 +1,6 @@
 //! `proofline rules`
 
+mod bundle;
 pub(super) mod pack;
 mod scenario;
 mod show;
@@ -12,7 +13,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proofline_ledger::{ENGINE, RuleSet};
+use proofline_ledger::{BundleFile, ENGINE, RuleSet};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
 use proofline_views::{
@@ -68,7 +69,7 @@ pub(crate) enum RulesCommand {
     /// Apply a rule set to past events, and show the findings it would add and remove
     #[command(after_help = "Example:\n  proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
     Simulate(SimulateArguments),
-    /// Put a rule set in force; takes two registrars. Simulates it first, unless you give a report
+    /// Put a rule set and tool maps in force; takes two registrars. Simulates it first, unless you give a report
     #[command(
         after_help = "Examples:\n  proofline rules activate proofline coding-agents --reason 'first packs' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  proofline rules activate rules.cedar --simulation simulation.json --reason 'reviewed' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem"
     )]
@@ -120,6 +121,12 @@ pub(crate) struct ActivateArguments {
     /// File for the report of the simulation that this command runs
     #[arg(long, value_name = "FILE", conflicts_with = "simulation")]
     out: Option<PathBuf>,
+    /// Tool map for relays: a file, or one of claude-code, codex, gemini-cli, mcp-servers. Repeatable; needs apply version 3 [default: those in force]
+    #[arg(long, value_name = "MAP")]
+    tools: Vec<PathBuf>,
+    /// Remove the tool maps that are in force
+    #[arg(long, conflicts_with = "tools")]
+    no_tools: bool,
     /// Reason, recorded in the log
     #[arg(long)]
     reason: String,
@@ -184,6 +191,19 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
     if set.denies_everything() && !arguments.denies_everything {
         bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
     }
+    let mut maps = bundle::read_maps(&arguments.tools)?;
+    let active = views::rules::activated(None, connection).await?.value;
+    if maps.is_empty() && !arguments.no_tools {
+        maps.extend(active.tool_map_files.into_iter().map(|it| BundleFile { name: it.name, tool_maps: it.tool_maps, text: it.text }));
+    }
+    let (rules, mut bundle) = if active.apply_version >= 3 {
+        bundle::pack(set.text(), maps)?
+    } else if !maps.is_empty() {
+        bail!("tool maps in the log need apply version 3: omit --tools, or run `proofline cluster upgrade` once that version is final");
+    } else {
+        let too_large = |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
+        (RuleSet::parse_under(set.text(), 2).map_err(too_large)?.text().to_owned(), None)
+    };
     anstream::eprint!("{}", address_warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
@@ -194,8 +214,12 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
             (found.digest, Some(found))
         }
     };
+    if let Some(bundle) = &mut bundle {
+        bundle::stage(bundle, &arguments.signing, connection).await?;
+    }
     let activation = v1::ActivateRules {
-        rules: set.text().to_owned(),
+        rules,
+        bundle,
         engine: ENGINE.to_owned(),
         simulation_digest: report.as_bytes().to_vec(),
         denies_everything: arguments.denies_everything,
@@ -219,9 +243,15 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
         return Ok(CommandOutput::new("no rules are in force\n".to_owned(), found));
     };
     let rules = table(["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"], set.rules().map(|rule| row(&rule.into())));
+    let file = |it: &views::rules::ToolMapFile| [it.name.clone(), it.tool_maps.join(" "), it.sha256.clone()];
+    let maps = if found.tool_map_files.is_empty() {
+        String::new()
+    } else {
+        table(["FILE", "TOOL MAPS", "SHA-256"], found.tool_map_files.iter().map(file))
+    };
     let views::rules::Activation { activated_index, activated, digest, simulation_digest, .. } = activation;
     Ok(CommandOutput::new(
-        format!("{rules}in force since entry {activated_index}, {activated}\ndigest {digest}\nsimulation {simulation_digest}\n"),
+        format!("{rules}{maps}in force since entry {activated_index}, {activated}\ndigest {digest}\nsimulation {simulation_digest}\n"),
         found,
     ))
 }

@@ -127,6 +127,12 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
             }
         }
         (table(&["Rule", "Severity", "On match", &since(active), "Newest finding"], "No active rules.", rows))
+        @for file in &active.tool_map_files {
+            details {
+                summary { "Tool map file " (text(&file.name)) " (" (text(&file.tool_maps.join(", "))) ")" }
+                pre { (escape_json(&file.text.replace("\r\n", "\n"))) }
+            }
+        }
         @if !active.rules.is_empty() { details { summary { "Cedar source" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
     }
 }

@@ -67,8 +67,14 @@ impl ToolMap {
     /// files mean.
     #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
-        let (_, own) = SHIPPED.iter().find(|(known, _)| *known == name)?;
-        [PROGRAMS, CONDITIONS, SERVERS, own].into_iter().map(str::parse).try_fold(Self::default(), |map, part| Some(map.with(part.ok()?)))
+        Self::shipped_files(name)?.into_iter().try_fold(Self::default(), |map, (_, text)| Some(map.with(text.parse().ok()?)))
+    }
+
+    /// Returns the files that make up a shipped map, in order: each name without its extension, and its text.
+    #[must_use]
+    pub fn shipped_files(name: &str) -> Option<[(&'static str, &'static str); 4]> {
+        let own = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        Some([("programs", PROGRAMS), ("conditions", CONDITIONS), ("servers", SERVERS), *own])
     }
 
     /// Adds another map: what it says of a tool or under the name of a condition takes the place of what this one says, and

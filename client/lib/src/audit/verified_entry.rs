@@ -133,7 +133,11 @@ impl Client {
         }
     }
 
-    async fn prove(&self, policy: &Policy, index: EntryIndex, exact: Vec<u8>) -> Result<ProvenEntry, ProofError> {
+    /// Proves that an entry which came with another response is in the log. This needs no role.
+    ///
+    /// # Errors
+    /// [`ProofError`].
+    pub async fn prove(&self, policy: &Policy, index: EntryIndex, exact: Vec<u8>) -> Result<ProvenEntry, ProofError> {
         let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
         let log = self.of_entry(index).await?;
         let v1::GetInclusionProofResponse { log_path, checkpoint: note, .. } = log.published(call).await?;

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use anyhow::Result;
-use proofline_client::{CallError, Link};
 use proofline_ledger::{RuleSet, approval_scope, limits::APPROVAL_COVERS_NS};
 use proofline_proto::v1;
 use schemars::JsonSchema;
@@ -28,15 +27,8 @@ impl ApprovalScope {
         if request.intent.iter().all(|intent| intent.resources.is_empty()) {
             return Ok(None);
         }
-        let Some(set) = rules::activated(None, connection).await?.parse()? else { return Ok(None) };
-        let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
-        let version = match connection.client.call(ask).await {
-            Ok(own) => own.apply_version,
-            // Nodes of the first release lack the call.
-            Err(CallError::Refused(_)) => 1,
-            Err(error) => return Err(error.into()),
-        };
-        Ok(Self::of(request, tool, &set, version))
+        let active = rules::activated(None, connection).await?.value;
+        Ok(active.parse()?.and_then(|set| Self::of(request, tool, &set, active.apply_version)))
     }
 
     fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {

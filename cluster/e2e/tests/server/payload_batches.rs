@@ -179,6 +179,7 @@ async fn a_dropped_payload_is_accepted_only_for_an_approver() {
     let rule = r#"@id("refunds") @containment("require_approval") @severity("high")
         forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };"#;
     let rules = v1::ActivateRules {
+        bundle: None,
         rules: rule.to_owned(),
         engine: proofline_ledger::ENGINE.to_owned(),
         simulation_digest: vec![1; 32],

@@ -13,6 +13,7 @@ mod limits;
 mod mcp;
 mod signing_in;
 mod telemetry;
+mod tool_maps;
 
 use std::{
     fs,

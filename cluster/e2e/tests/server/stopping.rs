@@ -263,6 +263,7 @@ async fn activate(world: &World) -> Result<u64, Status> {
         .join("client/rules/proofline.cedar");
     let known = world.control(0, "admin").get_rules(v1::GetRulesRequest::default()).await?.into_inner();
     let activate = v1::ActivateRules {
+        bundle: None,
         rules: std::fs::read_to_string(file).unwrap(),
         engine: known.engine,
         simulation_digest: vec![5; 32],

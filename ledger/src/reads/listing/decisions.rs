@@ -51,15 +51,25 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
         .collect()
 }
 
+/// Returns the bundle that an entry activated, with its whole stream.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn rule_bundle(store: &impl Store, activated: EntryIndex) -> Result<Option<v1::RuleBundle>, StoreFault> {
+    Ok(row::read::<RuleSetRow>(store, Table::RuleSets, &key::entry(activated))?.and_then(|row| row.bundle))
+}
+
 /// Returns the active rule set as collectors get it: only its summary if entry `known_index` activated it.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn active_rules(store: &impl Store, known_index: u64) -> Result<v1::GetRulesResponse, StoreFault> {
-    let mut response = v1::GetRulesResponse::default();
+    let mut response = v1::GetRulesResponse { apply_version: super::apply_version(store)?, ..Default::default() };
     if let Some((summary, rules)) = rule_sets(store, 1)?.pop() {
         if summary.activated_index != known_index {
-            response.rules = rules;
+            let index = EntryIndex(summary.activated_index);
+            (response.rules, response.bundle) = (rules, rule_bundle(store, index)?);
+            response.entry = entry::entry(store, index)?.unwrap_or_default();
         }
         response.rule_set = Some(summary);
     }

@@ -65,7 +65,11 @@ impl NodeContext {
             return Err(unknown(Reason::UnknownRuleSet, message));
         }
         let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| (Some(summary), rules));
-        Ok(GetRulesResponse { rule_set, rules, schema: RuleSet::schema().to_owned(), engine: ENGINE.to_owned(), activations })
+        let index = EntryIndex(rule_set.as_ref().map_or(0, |set| set.activated_index));
+        let read = move |applied: &StateDb| Ok((listing::rule_bundle(applied, index)?, listing::apply_version(applied)?));
+        let (bundle, apply_version) = self.read_applied(read).await?;
+        let (schema, engine) = (RuleSet::schema().to_owned(), ENGINE.to_owned());
+        Ok(GetRulesResponse { rule_set, rules, schema, engine, activations, bundle, entry: Vec::new(), apply_version })
     }
 
     pub(super) async fn approvals(&self, caller: &Caller, request: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {

@@ -17,6 +17,7 @@ async fn a_webhook_names_approvals_and_findings_and_its_command_answers() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(200)).await;
     let rules = v1::ActivateRules {
+        bundle: None,
         rules: RULES.to_owned(),
         engine: ENGINE.to_owned(),
         simulation_digest: vec![5; 32],

@@ -1,0 +1,64 @@
+//! Builds the bundle of an activation: its tool maps, and its rules if they are long.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use proofline_ledger::{BundleFile, limits::BUNDLE_PART_BYTES_MAX, pack_bundle};
+use proofline_proto::v1::{self, command::Action};
+use proofline_tools::ToolMap;
+use proofline_views::Connection;
+
+use crate::{arguments::SigningArguments, command::signing::sign_and_submit};
+
+/// Reads and validates tool maps. A file that several shipped maps share is listed once.
+pub(super) fn read_maps(given: &[PathBuf]) -> Result<Vec<BundleFile>> {
+    let mut files: Vec<BundleFile> = Vec::new();
+    for path in given {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        ensure!(files.iter().all(|file| !file.tool_maps.contains(&name)), "two tool maps are called {name}: rename {}", path.display());
+        let parts = match path.to_str().and_then(ToolMap::shipped_files) {
+            Some(shipped) => shipped.map(|(name, text)| (format!("{name}.toml"), text.to_owned())).to_vec(),
+            None => vec![(format!("{name}.toml"), read_file(path)?)],
+        };
+        for (file_name, text) in parts {
+            match files.iter_mut().find(|file| file.name == file_name && file.text == text) {
+                Some(shared) => shared.tool_maps.push(name.clone()),
+                None => files.push(BundleFile { name: file_name, tool_maps: vec![name.clone()], text }),
+            }
+        }
+    }
+    Ok(files)
+}
+
+fn read_file(path: &Path) -> Result<String> {
+    if !path.exists() && path.extension().is_none() {
+        bail!("{} is neither a file nor a shipped map: {}", path.display(), ToolMap::shipped_names().collect::<Vec<_>>().join(", "));
+    }
+    let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+    text.parse::<ToolMap>().with_context(|| format!("{} is not a tool map", path.display()))?;
+    Ok(text)
+}
+
+/// Returns the `rules` and the `bundle` of an activation. Rules stay readable in the command as long as everything fits into one entry.
+pub(super) fn pack(rules: &str, mut files: Vec<BundleFile>) -> Result<(String, Option<v1::RuleBundle>)> {
+    let of_maps = (!files.is_empty()).then(|| pack_bundle(&files)).transpose()?;
+    if rules.len() + of_maps.as_ref().map_or(0, |bundle| bundle.deflated.len()) <= BUNDLE_PART_BYTES_MAX {
+        return Ok((rules.to_owned(), of_maps));
+    }
+    files.push(BundleFile { name: "rules.cedar".to_owned(), tool_maps: Vec::new(), text: rules.to_owned() });
+    Ok((String::new(), Some(pack_bundle(&files)?)))
+}
+
+/// Submits the beginning of the stream in parts, until the rest fits into the activation. That takes one registrar, and changes nothing.
+pub(super) async fn stage(bundle: &mut v1::RuleBundle, signing: &SigningArguments, connection: &Connection) -> Result<()> {
+    let now = SigningArguments { signers: signing.signers.iter().take(1).cloned().collect(), sign_to: None, valid_for: signing.valid_for };
+    while bundle.deflated.len() > BUNDLE_PART_BYTES_MAX {
+        let part = v1::StageRules { deflated: bundle.deflated.drain(..BUNDLE_PART_BYTES_MAX).collect() };
+        let submission = sign_and_submit(Action::StageRules(part), &now, connection).await?;
+        bundle.part_indexes.push(submission.committed().context("a part of the bundle was not committed")?.index.0);
+    }
+    Ok(())
+}
