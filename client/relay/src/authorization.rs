@@ -32,7 +32,7 @@ pub(crate) use self::idempotency::stored_outcome;
 use crate::{
     caller::Caller,
     content::UnclaimedSweep,
-    event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_id},
+    event::{PreparedIntent, fingerprint, now_s, prepare_intent, request_fingerprint, request_id},
     fault::Fault,
     open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall, ToolCall},
     request::{self, AuthorizationRequest, OutcomeReport},
@@ -61,9 +61,12 @@ impl Tenant {
     ) -> Result<AuthorizationResponse, ApiError> {
         let (id, within) = (request::id(request.id.as_deref())?, request.timeout()?);
         let (key, until) = (request_id(caller, &id), Instant::now() + within);
+        let maps = self.maps.active();
+        maps.check()?;
         let workspace = workspaces::of_request(&self.store, caller.name(), &request).await?;
         let PreparedIntent { mut event, arguments, unreadable } =
-            prepare_intent(&request, &id, caller, credential, &self.config, &self.tools, &workspace)?;
+            prepare_intent(&request, &id, caller, credential, &self.config, &maps.tools, &workspace)?;
+        let of_request = request_fingerprint(&request, &event);
         let legacy = self.legacy_approvals.intent(&self.store, &event, request.action_key.as_deref())?;
         let fingerprint = legacy
             .as_ref()
@@ -72,14 +75,16 @@ impl Tenant {
         self.content.privacy.filter(&mut event).map_err(Fault::from)?;
         let arguments = arguments.map(|exact| self.content.policy.bind_arguments(&mut event, &exact)).transpose().map_err(Fault::from)?;
         event.body = legacy.or(event.body);
+        maps.name_in(&mut event);
+        self.restore_approved_intent(&request, caller, &maps, &mut event).await?;
         let known = self.find_request(&key)?;
-        // After a crash, the fingerprint may be that of the intent as the lane's journal has it.
-        if known.fingerprint().is_some_and(|known| known != fingerprint)
+        // Earlier releases stored the fingerprint of the intent. After a crash, it may be that of the intent as the lane's journal has it.
+        if known.fingerprint().is_some_and(|known| known != of_request && known != fingerprint)
             && known.fingerprint() != Some(self.signed_fingerprint(&event).await?)
         {
             return Err(ApiError::reused(&id));
         }
-        let fingerprint = known.fingerprint().unwrap_or(fingerprint);
+        let fingerprint = known.fingerprint().unwrap_or(of_request);
         if let RequestLookup::Completed(remembered) = known {
             return Ok(messages::with_values(remembered.answer, &unreadable));
         }
@@ -91,7 +96,7 @@ impl Tenant {
         if open.fingerprint != fingerprint {
             return Err(ApiError::reused(&id));
         }
-        let call = Some(ToolCall { server: request.server, tool: request.tool, arguments: request.arguments, workspace });
+        let call = Some(ToolCall { server: request.server, tool: request.tool, arguments: request.arguments, workspace, maps });
         let pending = PendingRequest { id, key, fingerprint, caller: caller.name().to_owned(), event, arguments, call };
         Ok(messages::with_values(self.resolve(open, Some(pending), until, Duration::ZERO).await?, &unreadable))
     }
@@ -206,14 +211,14 @@ impl Tenant {
                 Ok(RequestState::Running(answer, self.run(Authorization::Permit(permit), pending.call)))
             }
             Ok(ProposalResult::Denied(decided)) => {
-                let answer = messages::denied(&pending.id, &decided);
+                let answer = self.explained(messages::denied(&pending.id, &decided)).await;
                 self.store
                     .put_idempotency_record(pending.key, IdempotencyRecord::new(pending.fingerprint, answer.clone()).encode(), now_s())
                     .await?;
                 Ok(RequestState::Completed(answer))
             }
             Ok(ProposalResult::ApprovalNeeded(decided)) => {
-                let answer = messages::approval_needed(&pending.id, &decided);
+                let answer = self.explained(messages::approval_needed(&pending.id, &decided)).await;
                 let waits = PendingApproval::new(decided.index, &pending);
                 let record =
                     IdempotencyRecord { waits: Some(waits.clone()), ..IdempotencyRecord::new(pending.fingerprint, answer.clone()) };
@@ -222,7 +227,7 @@ impl Tenant {
             }
             // Once the person has signed in, the same request gets a different verdict.
             Ok(ProposalResult::StepUpNeeded(decided)) => {
-                Ok(RequestState::Retryable(messages::step_up(&pending.id, &decided, &self.config.sign_in)))
+                Ok(RequestState::Retryable(self.explained(messages::step_up(&pending.id, &decided, &self.config.sign_in)).await))
             }
             Ok(ProposalResult::Rejected(decided)) => Err(ApiError::rejected(decided.index, &decided.receipt)),
             Err(ProposeError::Append(AppendError::EventTooLarge { bytes, .. })) => {
@@ -234,6 +239,10 @@ impl Tenant {
                 self.fail_open(pending).await
             }
         }
+    }
+
+    async fn explained(&self, answer: AuthorizationResponse) -> AuthorizationResponse {
+        messages::explained(answer, self.rules.current().await.as_deref())
     }
 
     fn proposal(&self, pending: &PendingRequest, within: Duration) -> Result<Proposal, ApiError> {
@@ -371,9 +380,9 @@ impl Tenant {
 
     fn outcome(&self, report: &OutcomeReport, call: Option<&ToolCall>) -> Result<v1::ActionOutcome, Fault> {
         let status = v1::OutcomeStatus::from(report.status);
-        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|ToolCall { server, tool, arguments, workspace }| {
+        let shown = call.filter(|_| status == v1::OutcomeStatus::Succeeded).map(|ToolCall { server, tool, arguments, workspace, maps }| {
             let issuer = Pseudonyms::AsGiven;
-            CallClassifier::new(&self.tools, "", &issuer)
+            CallClassifier::new(&maps.tools, "", &issuer)
                 .in_workspace(workspace.clone())
                 .happen(&Call { server, tool, arguments }, report.result.as_ref())
         });

@@ -4,20 +4,21 @@ use anyhow::{Context as _, Result};
 use proofline_client::{KeyFile, TenantKeys, has_address};
 
 use crate::{
-    config::{Config, ContentLevel, TenantConfig, redactor, tools},
+    config::{Config, ContentLevel, TenantConfig, redactor},
     directory::tenant_path,
+    tool_maps::local_warnings,
 };
 
 /// Returns the warnings and notes on a configuration. Creates nothing.
 ///
 /// # Errors
-/// When a file of secret patterns cannot be read.
+/// When a tool map or a file of secret patterns cannot be read.
 pub fn check(config: &Config) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for tenant in &config.tenants {
         redactor(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
-        let map = tools(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
-        notes.extend(map.warnings().iter().map(|warning| format!("warning: tenant {:?}: in a tool map, {warning}.", tenant.id)));
+        let warnings = local_warnings(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
+        notes.extend(warnings.iter().map(|warning| format!("warning: tenant {:?}: {warning}.", tenant.id)));
         notes.extend(content_note(tenant));
         let keys = TenantKeys::of_profile(&tenant.profile).with_own_directory(&tenant_path(&config.data_dir, &tenant.id));
         match keys.report(&tenant.id) {

@@ -34,6 +34,7 @@ mod remote;
 mod report_body;
 mod request;
 mod response;
+mod rule_cache;
 mod serve;
 mod session_monitor;
 mod sign_in;
@@ -41,6 +42,7 @@ mod staleness;
 mod store;
 mod telemetry;
 mod tenant;
+mod tool_maps;
 mod upgrade;
 mod workspaces;
 

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::{Context as _, Result};
 use proofline_client::Link;
-use proofline_ledger::{Mode, Rule, RuleProblem, RuleSet};
+use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{LogEntry, escape, rule_description};
 use schemars::JsonSchema;
@@ -34,6 +34,21 @@ pub struct ActivatedRules {
     engine: String,
     /// Newest first.
     pub activations: Vec<Activation>,
+    /// The files of the tool maps that were activated with the rules, in order.
+    pub tool_map_files: Vec<ToolMapFile>,
+    /// 0 from nodes before release 0.3.0.
+    #[serde(skip)]
+    pub apply_version: u32,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ToolMapFile {
+    pub name: String,
+    /// The maps that it is part of.
+    pub tool_maps: Vec<String>,
+    /// In hex.
+    pub sha256: String,
+    pub text: String,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -52,8 +67,12 @@ pub struct Activation {
 
 /// Fetches the set that an entry activated, or the one in force.
 pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result<WithBasis<ActivatedRules>> {
-    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0) };
-    let response = connection.client.call(|link: Link| async move { link.control_api().get_rules(request).await }).await?;
+    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0), ..Default::default() };
+    let call = |link: Link| {
+        let request = request.clone();
+        async move { link.control_api().get_rules(request).await }
+    };
+    let response = connection.client.call(call).await?;
     let activation = |summary: v1::RuleSetSummary| Activation {
         activated_index: summary.activated_index.into(),
         activated: describe::time(summary.activated_unix_ns),
@@ -61,7 +80,21 @@ pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result
         simulation_digest: hex::encode(&summary.simulation_digest),
         summary,
     };
+    let mut tool_map_files = Vec::new();
+    if let Some(bundle) = &response.bundle {
+        let files =
+            unpack_bundle(&bundle.files, &bundle.deflated).context("the node sent damaged tool maps: ask another one with --node")?;
+        let shown = |(BundleFile { name, tool_maps, text }, listed): (_, &v1::BundledFile)| ToolMapFile {
+            name,
+            tool_maps,
+            sha256: hex::encode(&listed.sha256),
+            text,
+        };
+        tool_map_files.extend(files.into_iter().zip(&bundle.files).map(shown).filter(|file| !file.tool_maps.is_empty()));
+    }
     Ok(connection.reported(ActivatedRules {
+        tool_map_files,
+        apply_version: response.apply_version,
         rule_set: response.rule_set.map(activation),
         rules: response.rules,
         engine: response.engine,
@@ -73,7 +106,7 @@ impl ActivatedRules {
     /// Parses the text, and checks it against the digest that every decision names.
     pub fn parse(&self) -> Result<Option<RuleSet>> {
         let parse = |activation: &Activation| {
-            let parsed = RuleSet::parse(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
+            let parsed = RuleSet::parse_activated(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
             parsed.context("the node sent rules with a wrong digest: ask another one with --node")
         };
         self.rule_set.as_ref().map(parse).transpose()
@@ -180,6 +213,7 @@ impl RuleDescriptions {
 pub struct ActiveRules {
     pub set: Option<v1::RuleSetSummary>,
     pub text: String,
+    pub tool_map_files: Vec<ToolMapFile>,
     /// The most severe first.
     pub rules: Vec<(Rule, v1::KeyCount)>,
     /// From when findings count as recent: a day before the load.
@@ -198,6 +232,7 @@ impl ActiveRules {
         Ok(lineage::count(&keys, since_unix_ns, connection).await?.map(|counts| Self {
             set: active.rule_set.map(|it| it.summary),
             text: active.rules,
+            tool_map_files: active.tool_map_files,
             recent: counts.iter().enumerate().filter(|(_, count)| count.recent > 0).map(|(position, _)| position).collect(),
             rules: rules.into_iter().zip(counts).collect(),
             since_unix_ns,

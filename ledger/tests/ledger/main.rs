@@ -8,6 +8,8 @@
     unreachable_pub
 )]
 
+mod approval_scope;
+mod bundles;
 mod canonical;
 mod chains;
 mod checkpoints;
@@ -28,6 +30,7 @@ mod pinned;
 mod proofs;
 mod replays;
 mod rules;
+mod second_report;
 mod second_version;
 mod sessions;
 mod succession;

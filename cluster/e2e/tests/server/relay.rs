@@ -14,6 +14,7 @@ mod mcp;
 mod ordinary_input;
 mod signing_in;
 mod telemetry;
+mod tool_maps;
 
 use std::{
     fs,

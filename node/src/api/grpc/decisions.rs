@@ -22,7 +22,7 @@ use super::{
     status::unknown,
 };
 use crate::{
-    api::access::{Caller, Rpc, TenantScope},
+    api::access::{Caller, Rpc, TenantScope, check_collector},
     storage::state::StateDb,
 };
 
@@ -46,6 +46,11 @@ impl OpenLog {
 
 impl NodeContext {
     pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
+        if !request.collector_id.is_empty() {
+            self.check_begun()?;
+            check_collector(&self.state.view(), caller, &request.collector_id)?;
+            return self.read_applied(move |applied| listing::active_rules(applied, request.known_index)).await;
+        }
         // They judge the events of every tenant.
         self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
         let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;
@@ -60,7 +65,11 @@ impl NodeContext {
             return Err(unknown(Reason::UnknownRuleSet, message));
         }
         let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| (Some(summary), rules));
-        Ok(GetRulesResponse { rule_set, rules, schema: RuleSet::schema().to_owned(), engine: ENGINE.to_owned(), activations })
+        let index = EntryIndex(rule_set.as_ref().map_or(0, |set| set.activated_index));
+        let read = move |applied: &StateDb| Ok((listing::rule_bundle(applied, index)?, listing::apply_version(applied)?));
+        let (bundle, apply_version) = self.read_applied(read).await?;
+        let (schema, engine) = (RuleSet::schema().to_owned(), ENGINE.to_owned());
+        Ok(GetRulesResponse { rule_set, rules, schema, engine, activations, bundle, entry: Vec::new(), apply_version })
     }
 
     pub(super) async fn approvals(&self, caller: &Caller, request: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {
