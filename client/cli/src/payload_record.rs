@@ -71,7 +71,7 @@ mod tests {
         });
         kept.iter().for_each(|one| one.append(&path, "prompt").unwrap());
         assert_eq!(PayloadRecord::read_all(&path).unwrap(), kept);
-        fs::write(&path, "{\"schema\":\"other\"}\n").unwrap();
+        std::fs::write(&path, "{\"schema\":\"other\"}\n").unwrap();
         assert!(PayloadRecord::read_all(&path).unwrap_err().to_string().contains("line 1"));
     }
 }
