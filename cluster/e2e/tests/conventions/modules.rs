@@ -11,6 +11,7 @@ use crate::{
 const LEDGER_LAYERS: [&[&str]; 7] = [
     &[
         "act",
+        "bundle",
         "postings",
         "event_buffer",
         "endpoint",
@@ -39,7 +40,7 @@ const LEDGER_LAYERS: [&[&str]; 7] = [
         "target",
         "versions",
     ],
-    &["fact_rows", "lists", "log", "session", "sets", "state", "writes"],
+    &["fact_rows", "lists", "log", "session", "sets", "approval_scope", "state", "writes"],
     &["commands"],
     &["events"],
     &["apply"],
