@@ -141,7 +141,7 @@ async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
 async fn no_answer_is_complete_about_resources_that_were_cut() {
     let relayed = guarded(&["proofline"]).await;
     let files: Vec<_> = (100..200).map(|number| format!("f{number}")).collect();
-    let arguments = json!({ "command": format!("touch {}", files.join(" ")) });
+    let arguments = json!({ "command": format!("tee {}", files.join(" ")) });
     let request = json!({ "session": "s", "tool": "Bash", "arguments": arguments, "cwd": "/srv/shop", "timeout_ms": 30_000 });
     assert_eq!(relayed.call("POST", "/v1/ask", &request).await.1["go"], true);
     let out = relayed.governed.world.plan().root.join("cut.evidence.zip").display().to_string();
