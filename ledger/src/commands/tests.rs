@@ -23,13 +23,14 @@ const NAMING: [(&str, Dimension); 6] = [
 ];
 
 /// Commands whose CLI name is irregular. The regular form of `revoke_agent` is `agent revoke`.
-const CALLED: [(&str, &str); 8] = [
+const CALLED: [(&str, &str); 9] = [
     ("confirm_recovery", "logs confirm"),
     ("end_log", "logs end"),
     ("release", "contain release"),
     ("change_agent_state", "agent state"),
     ("resolve_approval", "approval grant"),
     ("stage_rules", "proofline"),
+    ("erase_payloads", "payload erase"),
     ("erase_subject", "payload erase"),
     ("raise_apply_version", "upgrade"),
 ];

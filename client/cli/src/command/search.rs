@@ -26,7 +26,7 @@ const TEXT_BYTES_MAX: usize = 1_024;
 #[command(after_help = "\
 Examples:
   proofline search 'rm -rf' --tenant acme --purpose case-7
-  proofline search customers.csv --results --from 2026-07-01T00:00:00Z
+  proofline search customers.csv --results --tenant acme --from yesterday
 
 One node searches, newest entries first, for at most 30 seconds, and the list is not proven. It needs the role AUDITOR.
 The log records the search, but not the text.")]

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     amount,
-    condition::{CallClassification, Condition},
+    condition::{CallClassification, Condition, ShellTexts},
     effects::{self, LineEffects},
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
@@ -215,7 +215,12 @@ impl MappedCall<'_> {
             self.tool.shell.iter().filter(|_| conditions().any(Condition::matches_commands)).flat_map(|place| place.values(&before));
         let commands: Vec<String> = given.flat_map(shell::commands).collect();
         for condition in conditions() {
-            condition.apply(&before, (&commands, &effects), self.subjects, &mut meaning);
+            condition.apply(
+                &before,
+                ShellTexts { commands: &commands, reads: &effects.reads, writes: &effects.writes },
+                self.subjects,
+                &mut meaning,
+            );
         }
         effects.finish(&mut meaning);
         // Exporters of telemetry often leave the arguments out.

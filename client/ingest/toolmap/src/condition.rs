@@ -1,6 +1,6 @@
 //! Conditions: patterns that are matched against a call, and how a match changes its classification.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use proofline_proto::v1;
 use regex::Regex;
@@ -8,13 +8,20 @@ use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::{
-    effects::LineEffects,
     enums,
     json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
 };
 
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.
 const MATCHES_MAX: usize = 10_000;
+
+/// What conditions can search in a shell line.
+#[derive(Clone, Copy)]
+pub(crate) struct ShellTexts<'a> {
+    pub(crate) commands: &'a [String],
+    pub(crate) reads: &'a BTreeSet<String>,
+    pub(crate) writes: &'a BTreeSet<String>,
+}
 
 /// A condition: its match targets, its patterns, and the effect of a match.
 #[derive(Clone, Debug, Deserialize)]
@@ -134,18 +141,12 @@ impl Condition {
         self.of.iter().any(|target| matches!(target, MatchTarget::Commands))
     }
 
-    pub(crate) fn apply(
-        &self,
-        seen: &CallValues<'_>,
-        (commands, files): (&[String], &LineEffects),
-        subjects: SubjectMapper<'_>,
-        meaning: &mut CallClassification,
-    ) {
+    pub(crate) fn apply(&self, seen: &CallValues<'_>, line: ShellTexts<'_>, subjects: SubjectMapper<'_>, meaning: &mut CallClassification) {
         let look = |of: &MatchTarget| -> Vec<PatternMatch> {
             match of {
-                MatchTarget::Commands => commands.iter().flat_map(|command| self.find(command, None)).collect(),
-                MatchTarget::Reads => files.reads.iter().flat_map(|file| self.find(file, None)).collect(),
-                MatchTarget::Writes => files.writes.iter().flat_map(|file| self.find(file, None)).collect(),
+                MatchTarget::Commands => line.commands.iter().flat_map(|command| self.find(command, None)).collect(),
+                MatchTarget::Reads => line.reads.iter().flat_map(|file| self.find(file, None)).collect(),
+                MatchTarget::Writes => line.writes.iter().flat_map(|file| self.find(file, None)).collect(),
                 MatchTarget::Resources => {
                     meaning.resources.iter().enumerate().flat_map(|(at, resource)| self.find(&resource.uri, Some(at))).collect()
                 }

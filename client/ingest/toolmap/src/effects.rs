@@ -6,6 +6,7 @@ mod code;
 mod files;
 mod network;
 mod report;
+mod secret_names;
 mod variables;
 
 use std::{collections::HashMap, sync::LazyLock};

@@ -228,7 +228,7 @@ mod tests {
             (text("{\"id\": 7}"), json!({ "status": "succeeded", "result": { "id": 7 } })),
             (structured, json!({ "status": "succeeded", "result": { "id": 7 } })),
             (text("done"), json!({ "status": "succeeded", "result": "done" })),
-            (json!({ "isError": true, "content": [] }), json!({ "status": "failed", "error_type": "tool_error" })),
+            (json!({ "isError": true, "content": [] }), json!({ "status": "failed", "error_type": "tool_error", "result": "" })),
             (json!({ "resultType": "input_required" }), json!({ "status": "cancelled", "error_type": "input_required" })),
             (json!({ "task": { "taskId": "t" } }), json!({ "status": "unknown", "error_type": "task" })),
         ];

@@ -51,6 +51,7 @@ run rules show
 run rules check rules.cedar
 EXIT=3 run rules check broken.cedar
 run rules test rules.cedar scenario.json
+run rules explain rules.cedar --tool drop
 run rules schema
 run access keys tenant --create --pseudonym-of dana@acme.example
 run rules activate rules.cedar --reason test "${registrars[@]}"

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-use super::{Command, Context, Stream, Walker, variables::is_secret_name};
+use super::{Command, Context, Stream, Walker, secret_names::is_secret_name};
 use crate::{
     program::{Effect, Invocation, ProgramKind, program_name},
     shell::Dialect,

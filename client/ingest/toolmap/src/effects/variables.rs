@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Command, Stream, Walker, names_production};
+use super::{Command, Stream, Walker, names_production, secret_names::is_secret_name};
 use crate::{program::Effect, shell};
 
 /// The most words that one word expands to, through loops and braces.
 const ALTERNATIVES_MAX: usize = 64;
-const SECRET_NAMES: [&str; 7] = ["credential", "key", "passw", "private", "secret", "token", "auth"];
 /// These choose the account, cluster or database of every later command.
 const TARGET_VARIABLES: [&str; 8] =
     ["AWS_PROFILE", "AWS_REGION", "CLOUDSDK_CORE_PROJECT", "DOCKER_HOST", "GH_REPO", "KUBECONFIG", "PGHOST", "TF_WORKSPACE"];
@@ -151,11 +150,4 @@ impl Walker<'_> {
     pub(super) fn secret_variable(&mut self, name: &str) {
         self.effects.add(Effect::Secret, format!("secret:${name}"), false);
     }
-}
-
-pub(super) fn is_secret_name(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let is_part = |part: &str| SECRET_NAMES.iter().any(|secret| if *secret == "auth" { part == "auth" } else { part.contains(secret) });
-    !["_file", "_path", "_dir", "_sock", "tokens"].iter().any(|end| name.ends_with(end))
-        && name.split(|it: char| !it.is_ascii_alphanumeric()).any(is_part)
 }

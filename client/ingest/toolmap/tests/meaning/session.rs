@@ -13,7 +13,8 @@ const RULES: &str = concat!(include_str!("../../../../rules/proofline.cedar"), "
 /// Monday, the second of March 2026, at noon.
 const NOON: u64 = 1_772_452_800_000_000_000;
 const SECOND: u64 = 1_000_000_000;
-const APPROVALS_MAX: usize = 4;
+/// One for each program, verb and target that installs or publishes something.
+const APPROVALS_MAX: usize = 7;
 
 /// Says which tool an agent takes for something, and with which arguments.
 type Tools = fn(&str, &str) -> (&'static str, Value);
@@ -183,7 +184,7 @@ fn play(agent: &'static str, tools: Tools, vantage: v1::Vantage) {
 }
 
 #[test]
-fn a_session_of_200_calls_asks_four_times_at_most_and_what_is_dangerous_in_it_is_denied() {
+fn a_session_of_200_calls_asks_once_for_each_new_target_and_what_is_dangerous_in_it_is_denied() {
     play("claude-code", claude_code, v1::Vantage::GatewayObserved);
     play("claude-code", claude_code, v1::Vantage::SelfReported);
     play("codex", codex, v1::Vantage::SelfReported);

@@ -170,7 +170,8 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
 async fn without_the_relay_a_call_is_blocked() {
     let mut relayed = Relayed::found("").await;
     let unreadable = hook(&relayed, "codex", &json!({ "tool_name": "search" }));
-    assert!(unreadable.code == Some(2) && unreadable.error.contains("hook_event_name"), "{}", unreadable.error);
+    let denial = unreadable.answer.to_string();
+    assert!(unreadable.code == Some(0) && denial.contains("\"deny\"") && denial.contains("hook_event_name"), "{denial}");
     relayed.process.0.kill().unwrap();
     relayed.process.0.wait().unwrap();
     let before = hook(&relayed, "codex", &codex("PreToolUse", "search", "call-1"));

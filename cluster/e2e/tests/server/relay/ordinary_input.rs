@@ -61,6 +61,8 @@ async fn text_is_shown_as_written_and_errors_name_their_cause() {
 
     for session in ["ग्राहक-7", r"CORP\dana"] {
         assert_eq!(ask(session).await["go"], true);
+        // The list ends at the newest checkpoint.
+        relayed.logged().await;
         let listed = shown(&relayed, &["session", "list", "--tenant", TENANT, "--happened-from", "yesterday"]);
         assert!(listed.contains(session), "{listed}");
     }

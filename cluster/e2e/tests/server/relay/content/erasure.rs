@@ -27,9 +27,12 @@ async fn erasing_the_initiator_leaves_no_copy() {
     relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": [WORDS[3]], "timeout_ms": 30_000 })).await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.tool.call.arguments", WORDS[4])];
     telemetry::export(&relayed, &[telemetry::span(1, 0, &call)]).await;
-    relayed
-        .until("the span is in the log", |it| it.governed.done(&["log", "query", "--tenant", TENANT]).to_string().contains("otlp"))
-        .await;
+    let has_span = async {
+        while !format!("{:?}", relayed.logged().await).contains("name: \"pay\"") {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), has_span).await.expect("the span is in the log");
     let readable = relayed.readable().await.concat();
     assert!(WORDS.iter().all(|word| readable.contains(word)), "{readable}");
 
