@@ -30,7 +30,7 @@ def test_only_what_is_allowed_runs_and_has_its_outcome():
             remove()
     assert ran == [7]
     asked, denied = relay.questions
-    assert (asked["tool"], asked["arguments"], asked["session"]) == ("refund", {"customer": 7, "amount": 5}, "run-1")
+    assert (asked["tool"], asked["arguments"], asked["session"]) == ("refund", {"customer": 7}, "run-1")
     assert denied["session"] == "run-2"
     assert relay.outcomes[asked["id"]]["status"] == "succeeded"
     assert relay.outcomes[asked["id"]]["result"] == {"refund": 5}
@@ -70,7 +70,7 @@ def test_what_fails_is_reported_and_raised():
     outcomes = [relay.outcomes[question["id"]] for question in relay.questions]
     assert [it["status"] for it in outcomes] == ["failed", "succeeded", "succeeded"]
     assert outcomes[0]["error_type"] == "KeyError"
-    assert outcomes[2]["result"].startswith("<object object at"), "what has no JSON form is sent as text"
+    assert "result" not in outcomes[2], "an address in memory says nothing"
 
 
 def test_an_approval_is_waited_for():

@@ -61,9 +61,10 @@ export function failure(error: unknown): [Status, { error_type: string }] {
   return [error_type in status ? status[error_type as keyof typeof status] : "failed", { error_type }];
 }
 
+/** A bare `bigint` is no JSON value, and is not sent. Inside an object or a list it becomes a string. */
 function isJson(value: unknown): boolean {
   try {
-    return value !== null && toJson(value) !== undefined;
+    return value !== null && typeof value !== "bigint" && toJson(value) !== undefined;
   } catch {
     return false;
   }

@@ -14,8 +14,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 def _arguments(bound: inspect.BoundArguments) -> dict[str, Any]:
-    """Return what the function will see: defaults included, and `**kwargs` under their own names."""
-    bound.apply_defaults()
+    """Return the arguments that the caller gave, with `**kwargs` under their own names."""
     named: dict[str, Any] = {}
     keywords: dict[str, Any] = {}
     for name, value in bound.arguments.items():
@@ -25,7 +24,7 @@ def _arguments(bound: inspect.BoundArguments) -> dict[str, Any]:
             # A keyword may repeat the name of a positional-only parameter, and must not hide it.
             if not keywords.keys().isdisjoint(named):
                 keywords = {name: value}
-        elif name not in ("self", "cls") and (kind is not inspect.Parameter.VAR_POSITIONAL or value):
+        elif name not in ("self", "cls"):
             named[name] = value
     return {**named, **keywords}
 

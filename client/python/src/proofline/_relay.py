@@ -247,7 +247,7 @@ class Permit:
             return False
         self._reported = True
         said = {"status": status, "duration_ms": round((time.monotonic() - self._began) * 1000), **outcome}
-        if result is not None:
+        if result is not None and not _is_opaque(result):
             said["result"] = _result(result)
         return self.relay.report(self.answer.id, said)
 
@@ -261,6 +261,12 @@ class Permit:
             self.report()
         else:
             self.report("failed", error_type=kind.__name__)
+
+
+def _is_opaque(value: Any) -> bool:
+    """Whether all that could be said of a value is its address in memory."""
+    kind: Any = type(value)
+    return kind.__repr__ is object.__repr__ and kind.__str__ is object.__str__
 
 
 def _result(value: Any) -> Any:

@@ -177,11 +177,17 @@ pub(crate) fn succeed(command: &mut Command) -> Said {
 /// Asserts that a program of today ends as the old one did, and says at least what that said.
 #[track_caller]
 pub(crate) fn assert_says_as_much(old: &Said, new: &Said, what: &str) {
+    assert_says_as_much_except(old, new, &[], what);
+}
+
+/// The same, apart from some fields.
+#[track_caller]
+pub(crate) fn assert_says_as_much_except(old: &Said, new: &Said, may_differ: &[&str], what: &str) {
     assert_eq!(old.code, new.code, "{what}: {new:?}");
     let (old, new) = (old.json(), new.json());
     assert!(!old.is_empty() && old.len() == new.len(), "{what}");
     for (old, new) in old.iter().zip(&new) {
-        assert_eq!(lacks(old, new, &[]), [""; 0], "{what}");
+        assert_eq!(lacks(old, new, may_differ), [""; 0], "{what}");
     }
 }
 

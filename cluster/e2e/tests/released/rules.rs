@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{Version, assert_says_as_much, say, succeed, today};
+use crate::{Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
 
 /// One of each kind that the shipped conditions tell apart, and a harmless one.
 const COMMANDS: [&str; 9] = [
@@ -27,7 +27,8 @@ const COMMANDS: [&str; 9] = [
 #[track_caller]
 fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
     let old = succeed(arguments(&mut Command::new(Version::V0_2.program("proofline"))));
-    assert_says_as_much(&old, &say(arguments(&mut Command::new(today("proofline")))), what);
+    // The digest of a call's arguments is now keyed.
+    assert_says_as_much_except(&old, &say(arguments(&mut Command::new(today("proofline")))), &["action_digest"], what);
 }
 
 #[test]
@@ -46,7 +47,8 @@ fn the_rule_packs_load_and_judge_the_scenarios_as_before() {
 }
 
 /// Returns a trace with a call of every tool that a map names, and with each of [`COMMANDS`] for those that run a shell.
-fn trace_for(map: &toml::Table) -> Value {
+fn trace_for(text: &str) -> Value {
+    let map: &toml::Table = &text.parse().unwrap();
     let tools_of = |table: &toml::Table| table.get("tool").and_then(toml::Value::as_table).cloned().unwrap_or_default();
     let mut tools: Vec<_> = tools_of(map).into_iter().collect();
     for (server, table) in map.get("server").and_then(toml::Value::as_table).into_iter().flatten() {
@@ -57,7 +59,12 @@ fn trace_for(map: &toml::Table) -> Value {
     });
     let span = |(number, (name, command)): (u64, (&String, &&str))| {
         let (path, url) = ("/srv/app/../app/.env", "https://api.example/v1/orders");
-        let arguments = json!({ "command": command, "cmd": command, "file_path": path, "path": path, "dir_path": "/srv", "url": url });
+        let mut arguments = json!({ "command": command, "cmd": command, "file_path": path, "path": path, "dir_path": "/srv", "url": url });
+        // A call that lacks an argument of its map is now marked as unreadable.
+        for rest in text.split("arguments.").skip(1) {
+            let name = rest.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap();
+            arguments.as_object_mut().unwrap().entry(name).or_insert("x".into());
+        }
         let attributes =
             [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", name), ("gen_ai.tool.call.arguments", &arguments.to_string())]
                 .map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } }));
@@ -83,7 +90,7 @@ fn the_tool_maps_load_and_make_the_same_events_of_the_same_calls() {
     let traces = tempfile::NamedTempFile::new().unwrap();
     for name in ["claude-code", "codex", "gemini-cli", "servers"] {
         let map = Version::V0_2.file(&format!("tools/{name}.toml"));
-        fs::write(traces.path(), trace_for(&fs::read_to_string(&map).unwrap().parse().unwrap()).to_string()).unwrap();
+        fs::write(traces.path(), trace_for(&fs::read_to_string(&map).unwrap()).to_string()).unwrap();
         assert_same_events(traces.path(), &[Version::V0_2.file("tools/conditions.toml"), map]);
     }
 }

@@ -146,7 +146,7 @@ async fn the_everyday_questions_of_the_help_are_answered_to_an_auditor_of_one_te
     append(&world, &mut gateway, &events).await;
     let auditor = Responder::of(&world).await;
     let questions = everyday_questions(&world);
-    let found = ["u-1", "crm://night/export", "Data leaves at night", "export crm://night/export", "not proven", "rule exports"];
+    let found = ["u-1", "crm://night/export", "Data leaves at night", "export crm://night/export", "Not proven", "rule exports"];
     assert_eq!(questions.len(), found.len(), "{questions:?}");
     for ((asked, typed), found) in questions.iter().zip(found) {
         let id = if typed.starts_with("session") { "night" } else { "agent-1" };

@@ -111,7 +111,7 @@ impl Effect {
         let (tags, tier): (&[&str], _) = match self {
             Self::Harmless | Self::Read | Self::Run | Self::RunRemote => (&[], RiskTier::Unspecified),
             Self::Destroy => (&["destroys"], RiskTier::Destructive),
-            Self::RewriteShared => (&["rewrites", "rewrites-shared"], RiskTier::Destructive),
+            Self::RewriteShared => (&["ask-first", "rewrites", "rewrites-shared"], RiskTier::Destructive),
             Self::Rewrite => (&["rewrites", "topic-branch"], RiskTier::Destructive),
             Self::Open => (&["opens"], RiskTier::Unspecified),
             Self::RunDownload => (&["runs-download"], RiskTier::Unspecified),
