@@ -74,7 +74,16 @@ class Answer:
         verdict = str(said.get("verdict", said.get("error", "")))
         # Only a plain true lets a call run.
         go = said.get("go") is True
-        return cls(id, go, verdict, str(said.get("message", "")), rules, said.get("index"), said.get("sign_in"), said.get("explanation"))
+        return cls(
+            id,
+            go,
+            verdict,
+            str(said.get("message", "")),
+            rules,
+            said.get("index"),
+            said.get("sign_in"),
+            said.get("explanation"),
+        )
 
     def for_model(self) -> str:
         """Says why the call was stopped, and what to do instead."""
