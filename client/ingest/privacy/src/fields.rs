@@ -40,7 +40,7 @@ pub(crate) fn visit(event: &mut v1::Event, visit: Visitor<'_>) {
         visit(Field::Id, &mut attribution.purpose_id);
     }
     if let Some(it) = &mut event.correlation {
-        texts([&mut it.semconv_version, &mut it.protocol, &mut it.protocol_version], visit);
+        texts([&mut it.semconv_version, &mut it.protocol, &mut it.protocol_version].into_iter().chain(&mut it.tool_maps), visit);
         visit(Field::Id, &mut it.logical_call_id);
         visit(Field::Id, &mut it.request_id);
     }
