@@ -158,28 +158,10 @@ pub(crate) struct SignInRequest {
 /// Reads a body, or says which member is wrong. A byte-order mark is skipped, and half a surrogate pair becomes U+FFFD.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    let value = serde_json::from_slice(body)
-        .or_else(|error| if error.is_syntax() { serde_json::from_slice(&replace_lone_surrogates(body)) } else { Err(error) });
+    let value = serde_json::from_slice(body).or_else(|error| {
+        if error.is_syntax() { serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body)) } else { Err(error) }
+    });
     value.map_err(|error| ApiError::invalid(member(&error.to_string()), error.to_string()))
-}
-
-/// JavaScript writes one when it cuts a text inside an emoji. Positions stay the same.
-fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
-    const ESCAPE_BYTES: usize = 6;
-    let unit = |at: usize| u16::from_str_radix(str::from_utf8(json.get(at..at + ESCAPE_BYTES)?.strip_prefix(br"\u")?).ok()?, 16).ok();
-    let (mut repaired, mut at) = (json.to_vec(), 0);
-    while let Some(byte) = json.get(at) {
-        at += match unit(at) {
-            Some(0xD800..0xDC00) if matches!(unit(at + ESCAPE_BYTES), Some(0xDC00..0xE000)) => 2 * ESCAPE_BYTES,
-            Some(0xD800..0xE000) => {
-                repaired.splice(at..at + ESCAPE_BYTES, *br"\ufffd");
-                ESCAPE_BYTES
-            }
-            _ if *byte == b'\\' => 2,
-            _ => 1,
-        };
-    }
-    repaired
 }
 
 /// Returns the member that an error names in backticks.

@@ -24,7 +24,8 @@ impl<R: Read> JsonValues<R> {
     fn parse(&self, document: Document) -> Result<Value> {
         let DocumentContent::Json(text) = document.content? else { bail!("it is not JSON") };
         ensure!(document.line > self.last_line, "a second event begins in this line: start each on a new one");
-        serde_json::from_str(&text).context("the event that begins here is not valid JSON")
+        serde_json::from_slice(&proofline_traces::replace_lone_surrogates(text.as_bytes()))
+            .context("the event that begins here is not valid JSON")
     }
 }
 

@@ -26,6 +26,15 @@ const NAMED_MAX: usize = 8;
 /// # Errors
 /// It is no JSON, or has no telemetry in it; the text says what it has instead.
 pub fn read_json(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
+    match read_strictly(text, position) {
+        Err(DocumentError::Json(_)) => {
+            read_strictly(&String::from_utf8_lossy(&crate::surrogates::replace_lone_surrogates(text.as_bytes())), position)
+        }
+        other => other,
+    }
+}
+
+fn read_strictly(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
     let value: Value<'_> = serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
     let mut reading = JsonReader { document: ParsedDocument::default(), lines: LineTracker { text, at: 0, position } };
     if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(DocumentError::NoTrace(has(&value))) }
