@@ -1,6 +1,6 @@
 //! Every repeated field of an event is bounded: the contract's own description says which there are.
 
-use proofline_ledger::limits::EVENT_LIST_MAX;
+use proofline_ledger::limits::{APPLY_VERSION, EVENT_LIST_MAX};
 use proofline_proto::v1;
 use prost::Message;
 use prost::bytes::Bytes;
@@ -69,6 +69,9 @@ fn no_repeated_field_of_an_event_takes_more_values_than_the_limit() {
     let ways = repeated(&pool.get_message_by_name("proofline.v1.Event").unwrap());
     assert!(ways.len() > 15, "the contract has more lists than {}", ways.len());
     let (mut world, mut collector) = World::with_collector();
+    // Earlier versions do not know every field.
+    let raise = v1::RaiseApplyVersion { to: APPLY_VERSION, reason: String::new() };
+    world.command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise)).unwrap();
     for way in ways {
         let name = way.iter().map(|field| field.name()).collect::<Vec<_>>().join(".");
         let events = [EVENT_LIST_MAX, EVENT_LIST_MAX + 1].map(|count| event_with(&way, count));
