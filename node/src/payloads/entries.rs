@@ -58,7 +58,7 @@ impl Vault {
         Ok(())
     }
 
-    /// Tells whether [`Self::backfill`] has finished.
+    /// Tells whether `backfill` has finished.
     #[must_use]
     pub fn is_backfilled(&self) -> bool {
         self.is_backfilled.load(Ordering::Acquire)
