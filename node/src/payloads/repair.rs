@@ -60,7 +60,7 @@ impl From<VaultError> for RepairError {
 }
 
 /// What a payload on another node's list needs.
-enum Need {
+enum RepairNeed {
     Nothing,
     /// Its entry is not applied here yet.
     Wait,
@@ -129,10 +129,10 @@ impl PayloadRepair {
         let mut is_whole = true;
         for (number, need) in needs.await? {
             match need {
-                Need::Nothing => (),
-                Need::Content(payload) => missing.push((number, *payload)),
-                Need::Entry(place) => missing.extend(self.with_entry(node, &place).await?.map(|payload| (number, payload))),
-                Need::Wait => {
+                RepairNeed::Nothing => (),
+                RepairNeed::Content(payload) => missing.push((number, *payload)),
+                RepairNeed::Entry(place) => missing.extend(self.with_entry(node, &place).await?.map(|payload| (number, payload))),
+                RepairNeed::Wait => {
                     is_whole = false;
                     break;
                 }
@@ -193,13 +193,13 @@ impl PayloadRepair {
     }
 }
 
-fn need(vault: &Vault, state: &StateDb, keys: &mut KeyCache, place: PayloadPlace) -> Result<Need, VaultError> {
+fn need(vault: &Vault, state: &StateDb, keys: &mut KeyCache, place: PayloadPlace) -> Result<RepairNeed, VaultError> {
     let Some(entry) = vault.entry(state, EntryIndex(place.index))? else {
-        return Ok(if logs::log_of(place.index) >= state.log() { Need::Wait } else { Need::Entry(place) });
+        return Ok(if logs::log_of(place.index) >= state.log() { RepairNeed::Wait } else { RepairNeed::Entry(place) });
     };
-    let Some(payload) = CommittedPayload::of(&entry, &place.digest) else { return Ok(Need::Wait) };
+    let Some(payload) = CommittedPayload::of(&entry, &place.digest) else { return Ok(RepairNeed::Wait) };
     let is_missing = vault.locate(keys, &payload)?.is_none();
-    Ok(if is_missing && is_wanted(state, &payload)? { Need::Content(Box::new(payload)) } else { Need::Nothing })
+    Ok(if is_missing && is_wanted(state, &payload)? { RepairNeed::Content(Box::new(payload)) } else { RepairNeed::Nothing })
 }
 
 fn is_wanted(state: &StateDb, payload: &CommittedPayload) -> Result<bool, VaultError> {

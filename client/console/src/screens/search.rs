@@ -54,7 +54,7 @@ struct SearchResult {
     tried: Vec<(v1::Key, v1::KeyCount)>,
     /// Entries, containments and incidents, by kind and address.
     others: Vec<(&'static str, String)>,
-    /// Whether the tenant's pseudonym key is at hand.
+    /// Whether the tenant's pseudonym key is available.
     has_key: bool,
 }
 

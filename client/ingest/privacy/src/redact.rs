@@ -30,7 +30,7 @@ static BUILT_IN: LazyLock<RuleSet> = LazyLock::new(RuleSet::built_in);
 
 /// Masks secrets in text and JSON. Cheap to clone. The default has the built-in list of formats.
 ///
-/// It never masks shell syntax, a command word, or data that the same text goes on to run, so it cannot hide a command from an approver.
+/// It never masks shell syntax, a command word, or data that the same text later executes, so it cannot hide a command from an approver.
 /// A secret in such a position stays; [`Self::strict`] masks it too.
 #[derive(Clone, Debug, Default)]
 pub struct Redactor {

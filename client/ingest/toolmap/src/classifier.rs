@@ -29,7 +29,7 @@ pub const UNREADABLE: &str = "unreadable";
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
 
-/// Returns whether an intent that the ledger has allowed must be refused all the same: it is unreadable, and no person has approved it.
+/// Returns whether an intent that the ledger has allowed must still be refused: it is unreadable, and no person has approved it.
 /// Rules that do not know the tag would otherwise let it through.
 #[must_use]
 pub fn needs_refusal(intent: &v1::ActionIntent, findings: &[v1::Finding]) -> bool {

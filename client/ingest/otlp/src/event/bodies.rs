@@ -95,7 +95,7 @@ pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default())).with(span, &[OUTPUT])
 }
 
-/// Coding agents log every prompt, but its text only if they are told to.
+/// Coding agents log every prompt, but include its text only if configured to.
 pub(super) fn prompt<'a>(span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
     let draft = EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default()));
     let draft = draft.with(span, &[(Field::InputMessages, PROMPT)]);

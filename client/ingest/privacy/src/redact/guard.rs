@@ -43,7 +43,7 @@ pub(super) struct Guard<'t> {
 
 /// Whether a shell expands the variables in a value.
 #[derive(Clone, Copy)]
-enum Quoting {
+enum QuoteStyle {
     Literal,
     Expanded,
 }
@@ -78,12 +78,12 @@ impl<'t> Guard<'t> {
             return Vec::new();
         }
         let value = if after(text, secret.range.end).starts_with(['(', '{']) { value.trim_end_matches('$') } else { value };
-        pieces(value, secret.range.start, if head.ends_with('\'') { Quoting::Literal } else { Quoting::Expanded })
+        pieces(value, secret.range.start, if head.ends_with('\'') { QuoteStyle::Literal } else { QuoteStyle::Expanded })
     }
 
     /// Returns the parts of a JSON member's value that may be masked.
     pub(super) fn maskable_member(&self, name: &str, value: &str) -> Vec<Range<usize>> {
-        if self.may_be_used("", Some(name), value) { Vec::new() } else { pieces(value, 0, Quoting::Literal) }
+        if self.may_be_used("", Some(name), value) { Vec::new() } else { pieces(value, 0, QuoteStyle::Literal) }
     }
 
     /// Returns whether a value may end up as a command, or as an argument that is no credential.
@@ -116,14 +116,14 @@ impl<'t> Flow<'t> {
 }
 
 /// Splits a value at shell syntax. One word is masked whole; of several, only those that cannot be part of a command line.
-fn pieces(value: &str, start: usize, quoting: Quoting) -> Vec<Range<usize>> {
+fn pieces(value: &str, start: usize, quoting: QuoteStyle) -> Vec<Range<usize>> {
     let is_visible = |word: &str| word.is_empty() || words::is_command(word) || words::is_path(word) || words::is_recipient(word);
     // `Pa$$w0rd` is one word, and `a$HOME` is two. Outer quotes may expand what looks literal.
     let expands = |at: usize| {
         let name = leading(after(value, at + 1), words::is_name_char);
         let is_variable = match quoting {
-            Quoting::Literal => name.bytes().take(2).filter(u8::is_ascii_uppercase).count() == 2,
-            Quoting::Expanded => {
+            QuoteStyle::Literal => name.bytes().take(2).filter(u8::is_ascii_uppercase).count() == 2,
+            QuoteStyle::Expanded => {
                 name.starts_with(|it: char| !it.is_ascii_digit()) && trailing(window(value, at, 8), |it| it == '$').len().is_multiple_of(2)
             }
         };

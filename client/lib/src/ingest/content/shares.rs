@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-/// Half of the capacity is guaranteed to the callers in equal parts. The other half goes to whoever asks first.
+/// Half of the capacity is guaranteed to the callers in equal parts. The other half is first come, first served.
 #[derive(Debug)]
 pub(super) struct Shares {
     capacity: u64,
