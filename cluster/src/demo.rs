@@ -57,11 +57,7 @@ pub(crate) async fn run_to_console(keep: Option<PathBuf>, home: &Path) -> Result
     let plan = if console::is_prepared(&root) {
         let plan = Plan::load(&root)?;
         print_line!("The ledger of an earlier demo is in {}. Remove it to see the incident unfold again.", root.display());
-        if lifecycle::running(&plan).is_empty() {
-            let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current()?).lasting();
-            cluster.start_all().await?;
-            lifecycle::leave_running(cluster).await?;
-        }
+        lifecycle::ensure_running(&plan).await?;
         plan
     } else {
         let plan = Plan::create(&root, 3, Tls::Mutual)?;

@@ -53,6 +53,18 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     Ok(())
 }
 
+/// Starts an existing cluster and its relay anew, unless all of their processes run.
+pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
+    let nodes = plan.nodes.iter().filter(|node| !plan.lost.contains(&node.node_id)).count();
+    if running(plan).len() == nodes && !recorded(plan, RELAY_PROCESS).is_empty() {
+        return Ok(());
+    }
+    stop_relay_and_nodes(plan)?;
+    let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current()?).lasting();
+    cluster.start_all().await?;
+    leave_running(cluster).await.map(drop)
+}
+
 /// Generates the keys that the guides' outlets sign with.
 pub(crate) fn add_outlet_keys(plan: &Plan) -> Result<()> {
     plan.add_outlet_key("ssf", OutletKeyKind::Rsa)?;
@@ -132,13 +144,12 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
     let plan = Plan::load(root)?;
     stop_console(&plan)?;
     let had_relay = !recorded(&plan, RELAY_PROCESS).is_empty();
-    // Stop the relay first: it flushes to the nodes on shutdown.
-    stop(|| recorded(&plan, RELAY_PROCESS))?;
-    let processes = running(&plan);
-    stop(|| running(&plan))?;
-    print_line!("{} nodes stopped", processes.len());
+    let nodes = running(&plan).len();
+    stop_relay_and_nodes(&plan)?;
+    print_line!("{nodes} nodes stopped");
     if had_relay {
-        print_line!("The relay stopped too: connected agents are blocked until `up`, or until `proofline connect AGENT --undo`");
+        let restart = if remove { String::new() } else { format!("`proofline-cluster up --dir {}` or ", quoted(&plan.root)) };
+        print_line!("The relay stopped too: connected agents are blocked until {restart}`proofline connect AGENT --undo`");
     }
     if remove {
         if let Some(node) = plan.nodes.iter().find(|node| is_in_use(&plan.root.join(&node.name))) {
@@ -192,8 +203,14 @@ fn is_in_use(data: &Path) -> bool {
 }
 
 /// Returns the recorded processes that still run a node of this cluster: a process id may have been reused.
-pub(crate) fn running(plan: &Plan) -> Vec<u32> {
+fn running(plan: &Plan) -> Vec<u32> {
     recorded(plan, PROCESSES)
+}
+
+/// Stops the relay first: it flushes to the nodes on shutdown.
+fn stop_relay_and_nodes(plan: &Plan) -> Result<()> {
+    stop(|| recorded(plan, RELAY_PROCESS))?;
+    stop(|| running(plan))
 }
 
 /// Terminates processes, and waits until they have exited.

@@ -52,13 +52,22 @@ async fn in_a_terminal_the_demo_ends_in_a_filled_console_that_the_next_demo_open
     place.typed(&format!("{}\n{grant}\n{}", printed(&connected, "export "), printed(&connected, "server register"))).await;
 
     let stop = printed(&said, "proofline-cluster down");
-    place.typed(stop).await;
+    let (stopped, _) = place.typed(stop).await;
+    assert!(stopped.contains(stop.trim().replace(" down ", " up ").as_str()), "{stopped}");
     assert_eq!(processes_of(home), [0_u32; 0]);
     let again = demo(&place).await;
     assert!(again.contains("an earlier demo") && !again.contains("PROVEN WRONG"), "{again}");
     assert_eq!(ask("approval list").await["approvals"].as_array().unwrap().len(), 2, "the ledger is the same");
+
+    let cluster = home.join(".local/state/proofline/demo/cluster");
+    for file in ["relay-process", "processes"] {
+        let process: u32 = fs::read_to_string(cluster.join(file)).unwrap().lines().next().unwrap().parse().unwrap();
+        place.typed(&format!("kill -9 {process}; while grep -qs . /proc/{process}/cmdline; do sleep 0.1; done")).await;
+        demo(&place).await;
+        assert_eq!(processes_of(home).len(), 5, "the first of {file} runs again");
+    }
     place.typed(&format!("{stop} --remove")).await;
-    assert!(processes_of(home).is_empty() && !home.join(".local/state/proofline/demo/cluster").exists());
+    assert!(processes_of(home).is_empty() && !cluster.exists());
 }
 
 #[tokio::test]
