@@ -140,4 +140,11 @@ impl RequestContext {
     pub(crate) fn line(&self, command: &'static str) -> CommandLine {
         CommandLine::new(command).option("tenant", &self.tenant)
     }
+
+    /// Starts a command line that is signed with this console's key, if it has one.
+    pub(crate) fn signed_line(&self, command: &'static str) -> CommandLine {
+        let signer = self.console.signer.as_ref().filter(|_| self.reader.person.is_none());
+        let signer = signer.and_then(|it| Some(format!("{}={}", it.operator_id, std::path::absolute(&it.file).ok()?.display())));
+        self.line(command).option("signer", signer.unwrap_or_default())
+    }
 }

@@ -17,7 +17,7 @@ use proofline_views::{
     Listing, approval,
     clock::{SECOND_NS, now_ns},
     command_file::{COMMAND_LIFETIME, CommandFile},
-    names,
+    describe, names,
 };
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -120,6 +120,8 @@ pub(crate) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
 
 async fn send(at: &RequestContext, signed: v1::SignedCommand, action: Action) -> Result<(String, Flash)> {
     let CommandOutcome { index, is_verified, message } = at.console.operations.submit(at.connection().clone(), signed).await?;
+    let message =
+        [describe::action_detail(&action).as_str()].into_iter().chain(message.lines()).map(sentence).collect::<Vec<_>>().join(" ");
     let next = match action {
         Action::Contain(it) if !it.incident_id.is_empty() => at.link("/incident", "id", it.incident_id),
         Action::Contain(_) => at.link("/incident", "entry", index),
@@ -130,7 +132,6 @@ async fn send(at: &RequestContext, signed: v1::SignedCommand, action: Action) ->
         Action::ResolveApproval(_) => at.address("/approvals", &QueryParams::default()),
         _ => at.address("/command", &QueryParams::default()),
     };
-    let message = message.lines().map(sentence).collect::<Vec<_>>().join(" ");
     Ok((next, Flash { message: Some(if is_verified { Ok(message) } else { Err(message) }), ..Flash::default() }))
 }
 

@@ -219,7 +219,7 @@ test("an approver reads the call, and answers with the keyboard alone", async ()
     await page.keyboard.press("Tab");
   }
   await page.keyboard.press("Enter");
-  await shows(page.getByRole("alert"), /Committed as entry \d+, proven/);
+  await shows(page.getByRole("alert"), new RegExp(`entry ${index} asks in session pay-1: called Dana. Committed as entry \\d+, proven`));
   assert.equal((await world.json(`approval show ${index} --tenant acme`)).verdict, "allow");
 });
 
@@ -257,6 +257,27 @@ test("a key without a passphrase never signs, and a role for one tenant reaches 
   await page.show("/decide?do=agent&id=support&tenant=globex");
   await sign(page, "not ours");
   await shows(page.getByRole("alert"), "may not call SubmitCommand");
+});
+
+test("a printed command signs with the console's key, and the page of one containment says that its incident has more", async () => {
+  await world.append([agent("left").does("get_booking"), agent("right").does("get_booking")]);
+  const keyed = await (await world.console("rita", "--signer", "rita=keys/rita.key.pem")).open();
+  for (const session of ["left", "right"]) {
+    await keyed.show(`/decide?do=suspend&id=${session}`);
+    const line = await keyed.locator(".command").innerText();
+    assert.match(line, /--signer '?rita=\/.*keys\/rita.key.pem/);
+    await world.sh(line);
+  }
+  await keyed.close();
+  const { containments } = await world.json("contain list --tenant acme");
+  const [left, right] = ["left", "right"].map((session) => containments.find((it) => it.targets[0].id === session).containment_id);
+  await world.sh(`proofline incident open pair --title Pair --severity high --containment ${left} --containment ${right} --tenant acme --signer rita=keys/rita.key.pem`);
+  await page.show(`/incident?containment=${left}`);
+  await shows(page, "cover only a part of the incident");
+  await page.getByRole("link", { name: "Show the whole incident" }).click();
+  await page.waitForURL(/id=pair/);
+  await loaded(page);
+  assert.equal(await page.getByText("cover only a part").count(), 0);
 });
 
 test("without JavaScript one can open a session, search, contain, seal and export", async () => {

@@ -66,7 +66,7 @@ test("a lead follows the link, reads prompt and command, and approves; the agent
   await phone.setViewportSize(PHONE.viewport);
 
   const waiting = relay("ask/pay-1?wait_s=60");
-  assert.match(await approve(phone), /entry \d+/i);
+  assert.match(await approve(phone), /as entry \d+/);
   assert.equal((await waiting).verdict, "allow");
 
   await phone.show("/lineage?tenant=acme&session=pay-1");

@@ -175,12 +175,8 @@ impl Screen for ApprovalsScreen {
             div.columns.signing { (self.pending.panel("Call details", |_| self.call(at, request, call))) (panel("Your decision", html! {}, answer)) }
             @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
         };
-        let line = |command| at.line(command).operand(request.intent_index);
-        let lines = vec![
-            line("approval show"),
-            line("approval grant").option("reason", "REASON"),
-            line("approval deny").option("reason", "REASON"),
-        ];
+        let decision = |command| at.signed_line(command).operand(request.intent_index).option("reason", "REASON");
+        let lines = vec![at.line("approval show").operand(request.intent_index), decision("approval grant"), decision("approval deny")];
         PageContent { title: format!("Approval of entry {}", request.intent_index), body, lines }
     }
 }

@@ -102,14 +102,14 @@ impl Screen for DecideScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(action) = &self.action else { return PageContent { title: "Sign a command".to_owned(), ..PageContent::default() } };
         let (operation, id) = (at.query.text("do"), at.query.text("id"));
-        let line = |command| at.line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
+        let line = |command| at.signed_line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
         let (title, button, line) = match (operation, action) {
             (_, Action::OpenIncident(it)) => {
-                let line = at.line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
+                let line = at.signed_line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
                 ("Open an incident for containment", "Sign and open", line)
             }
             (_, Action::AdvanceIncident(it)) => {
-                let line = at.line("incident advance").operand(id).operand(at.query.text("stage")).option("note", "NOTE");
+                let line = at.signed_line("incident advance").operand(id).operand(at.query.text("stage")).option("note", "NOTE");
                 match it.stage() {
                     v1::IncidentStage::Closed => ("Close incident", "Sign and close", line),
                     v1::IncidentStage::Classified => ("Advance incident", "Sign and advance", line.option("cause", "CAUSE")),
