@@ -100,3 +100,17 @@ fn key_note(tenant: &TenantConfig, name: &str, file: &KeyFile, otherwise: &str) 
         file.path.display()
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_that_the_service_cannot_replace_gets_a_warning() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(renewal_warning(&directory.path().join("relay.tls.pem")), None);
+        for file in [Path::new("/etc/relay.tls.pem"), &directory.path().join("missing/relay.tls.pem")] {
+            assert!(renewal_warning(file).unwrap().contains(&format!("cannot renew {}", file.display())));
+        }
+    }
+}

@@ -201,7 +201,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (theirs, ours) = (root.path().join("theirs"), root.path().join("ours"));
         fs::create_dir(&theirs).unwrap();
-        for (name, content) in [("ssf.key.pem", "key"), ("idp.token", "token"), ("notes.txt", "not a key"), ("old.key.pem", "theirs")] {
+        let shared = [("ssf.key.pem", "key"), ("idp.token", "token"), ("hook.secret", "secret"), ("slack.url", "https://hooks.example/1")];
+        for (name, content) in shared.into_iter().chain([("notes.txt", "not a key"), ("old.key.pem", "theirs")]) {
             fs::write(theirs.join(name), content).unwrap();
         }
         fs::create_dir(&ours).unwrap();
@@ -211,8 +212,8 @@ mod tests {
         let public = key(1).verifying_key();
         assert!(matches!(keep(given.clone(), key(2).verifying_key().as_bytes(), places), Err(SharedKeysError::OtherLogKey)));
         assert_eq!(keep(given, public.as_bytes(), places).unwrap(), Some(key(1)));
-        for (path, content) in [(ours.join("ssf.key.pem"), "key"), (ours.join("idp.token"), "token"), (ours.join("old.key.pem"), "ours")] {
-            assert_eq!(fs::read_to_string(path).unwrap(), content);
+        for (name, content) in shared.into_iter().chain([("old.key.pem", "ours")]) {
+            assert_eq!(fs::read_to_string(ours.join(name)).unwrap(), content);
         }
         assert!(!ours.join("notes.txt").exists());
         assert_eq!(fs::metadata(places.log_key).unwrap().permissions().mode() & 0o777, 0o600);

@@ -42,6 +42,7 @@ mod reads;
 mod relay;
 mod roles;
 mod rules;
+mod service;
 mod slow_link;
 mod standstill;
 mod stopping;
