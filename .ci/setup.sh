@@ -74,9 +74,9 @@ if [ ! -f "$rocksdb/lib/librocksdb.a" ]; then
   mkdir -p "$cache/rocksdb"
   began=$SECONDS
   "$here/.ci/rocksdb.sh" "$rocksdb"
-  # Measured on two cores, where the programs took two thirds longer than RocksDB.
+  # Measured on two cores, where the programs took a little over twice as long as RocksDB.
   took=$((SECONDS - began))
-  echo "setup: RocksDB took $(((took + 30) / 60)) min; a first build of the programs takes about $(((took * 5 / 3 + 30) / 60)) min"
+  echo "setup: RocksDB took $(((took + 30) / 60)) min; a first build of the programs takes about $(((took * 9 / 4 + 30) / 60)) min"
 fi
 ln -sfn "$version" "$cache/rocksdb/current"
 echo "setup: ready (RocksDB in $rocksdb)"
