@@ -153,13 +153,13 @@ impl Disk {
         Ok(taken)
     }
 
-    /// Frees the space again.
+    /// Frees the space durably, so that a later power loss does not fill the disk again.
     ///
     /// # Errors
     /// [`DiskError`].
     pub fn release(&self) -> Result<(), DiskError> {
         let balloon = self.at.join(BALLOON);
-        match fs::remove_file(&balloon) {
+        match fs::remove_file(&balloon).and_then(|()| fs::File::open(&self.at)?.sync_all()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(file_error(&balloon, error)),
             Ok(()) | Err(_) => Ok(()),
         }

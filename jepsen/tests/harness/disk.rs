@@ -87,6 +87,17 @@ fn a_full_disk_has_no_room_until_it_is_released() {
 
 #[test]
 #[ignore = "needs root"]
+fn a_power_loss_does_not_fill_a_released_disk_again() {
+    let mut mounted = mounted();
+    mounted.disk.fill().unwrap();
+    File::open(mounted.disk.path()).unwrap().sync_all().unwrap();
+    mounted.disk.release().unwrap();
+    mounted.disk.lose_power().unwrap();
+    assert!(mounted.disk.free_bytes().unwrap() > 10 << 20);
+}
+
+#[test]
+#[ignore = "needs root"]
 fn a_disk_that_refuses_writes_takes_them_again_after_it_is_mounted_again() {
     let mut mounted = mounted();
     let root = mounted.disk.path().to_owned();
