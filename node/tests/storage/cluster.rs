@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
+    net::Ipv4Addr,
     num::NonZeroU64,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -231,6 +232,14 @@ impl Peer for TestPeerService {
     }
 }
 
+/// Returns an address that no other node of this process has had. A leader keeps calling a stopped member, and all tests share
+/// one origin and the same node IDs: a node that got the stopped member's port would join the cluster of another test.
+fn unused_loopback_address() -> Ipv4Addr {
+    static NEXT: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    Ipv4Addr::new(127, 1, high, low)
+}
+
 impl Node {
     pub(crate) async fn start(id: u64) -> Self {
         Self::start_in(id, tempfile::tempdir().unwrap()).await
@@ -241,7 +250,7 @@ impl Node {
     }
 
     async fn start_with(id: u64, root: TempDir, snapshots: SnapshotHandling) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind((unused_loopback_address(), 0)).await.unwrap();
         let member =
             Member { name: format!("node-{id}"), peer_address: listener.local_addr().unwrap().to_string(), client_address: String::new() };
         let dir: DataDir = dir(root.path(), id);
