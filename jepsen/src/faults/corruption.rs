@@ -197,16 +197,25 @@ impl NodeLane<'_> {
         let verdict = self.verdict(slot, planned.duration).await?;
         let story = format!("{name}: {verdict}");
         if self.fleet.runs(slot) {
-            let node = self.fleet.node_at(slot)?;
-            // One other: under faults of the network all of them rarely have the same at one time.
-            if self.observer.is_shared_by(node, SAME_WITHIN).await {
-                self.fleet.recorder().mark(Mark::DamageHarmless { node }).await;
-            }
+            self.compare_survivors(&[slot], &[]).await?;
             // Damage that has not been read yet stays on the disk, so the node is replaced anyway.
             self.fleet.kill(slot).await?;
         }
         self.fleet.replace(slot, &self.observer).await?;
         Ok(FaultOutcome::counted([("bytes_damaged", bytes), ("stopped", u64::from(verdict.is_stop()))], story))
+    }
+
+    /// Compares the state of each of `targets` that has not `stopped` with that of the other nodes, and records a match. This cannot
+    /// wait for the end of the run, because a later fault may remove the node.
+    pub(super) async fn compare_survivors(&mut self, targets: &[Place], stopped: &[Place]) -> Result<()> {
+        for slot in targets.iter().filter(|slot| !stopped.contains(slot)) {
+            let node = self.fleet.node_at(*slot)?;
+            // One other: under faults of the network all of them rarely have the same at one time.
+            if self.observer.is_shared_by(node, SAME_WITHIN).await {
+                self.fleet.recorder().mark(Mark::DamageHarmless { node }).await;
+            }
+        }
+        Ok(())
     }
 
     /// Waits until a node that was started on a damaged disk ends, or has served for a while.
@@ -260,6 +269,7 @@ impl NodeLane<'_> {
         for slot in &places {
             self.fleet.ready(*slot).await?;
         }
+        self.compare_survivors(&places, &stopped).await?;
         Ok(FaultOutcome::counted([("bytes_damaged", bytes), ("stopped", stopped.len() as u64)], ""))
     }
 

@@ -43,6 +43,7 @@ impl NodeLane<'_> {
         self.fleet.hold(planned.duration).await?;
         let stopped = self.restore_stopped(targets, &served).await?;
         self.serve_again(&running).await?;
+        self.compare_survivors(targets, &stopped).await?;
         let story = format!("{} of {} nodes stopped", stopped.len(), targets.len());
         Ok(FaultOutcome::counted([("bytes_lost", bytes), ("stopped", stopped.len() as u64)], story))
     }
