@@ -36,6 +36,7 @@ const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const READ_WITHIN: Duration = Duration::from_secs(60);
 /// How long a healed cluster works on: it must take writes all the time.
 const WORKS_ON: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -193,13 +194,8 @@ async fn recover(
     NodeLane { fleet, observer: observer.clone() }.recover().await?;
     let (recorder, nodes, healed) = (fleet.recorder().clone(), fleet.nodes(), Instant::now());
     recorder.mark(Mark::Healed).await;
-    let caught_up = async {
-        let size = observer.caught_up(&nodes, AGREED_WITHIN).await?;
-        recorder.mark(Mark::CaughtUp { size }).await;
-        Some(u64::try_from(healed.elapsed().as_millis()).unwrap_or(u64::MAX))
-    };
-    let (caught_up, held) = tokio::join!(caught_up, fleet.hold(WORKS_ON));
-    held?;
+    let caught_up = catch_up(fleet, observer).await?.then(|| u64::try_from(healed.elapsed().as_millis()).unwrap_or(u64::MAX));
+    fleet.hold(WORKS_ON.saturating_sub(healed.elapsed())).await?;
     if let Some(relay) = relay {
         relay.finish().await;
     }
@@ -209,6 +205,29 @@ async fn recover(
     fleet.check_learners(observer).await?;
     workload::read_everything(&fleet.plan.profile("auditor"), &nodes, READ_WITHIN, &recorder).await?;
     caught_up.context("the healed nodes did not catch up while they worked")
+}
+
+/// Waits until every node has what any has now, and records the snapshots that this takes. Returns whether it came in time.
+async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<bool> {
+    let (observer, nodes) = (observer.clone(), fleet.nodes());
+    let waiting = tokio::spawn(async move { observer.caught_up(&nodes, AGREED_WITHIN).await });
+    let mut databases: Vec<_> = fleet.places().into_iter().map(|place| (place, fleet.database(place))).collect();
+    let mut is_finished = false;
+    while !is_finished {
+        fleet.hold(POLL_INTERVAL).await?;
+        // Read first, so that the last round sees every installation.
+        is_finished = waiting.is_finished();
+        for (place, before) in &mut databases {
+            let now = fleet.database(*place);
+            if now > *before {
+                *before = now;
+                fleet.recorder().mark(Mark::SnapshotInstalled { node: fleet.node_at(*place)? }).await;
+            }
+        }
+    }
+    let Some(size) = waiting.await? else { return Ok(false) };
+    fleet.recorder().mark(Mark::CaughtUp { size }).await;
+    Ok(true)
 }
 
 /// Stops every node in order: what it has not flushed is on the disk afterwards.

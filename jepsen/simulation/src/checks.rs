@@ -59,8 +59,11 @@ pub struct FinalState {
 /// The limits on a cluster's latency and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// From the moment when everything is healed until every node has what any had then, in milliseconds.
+    /// From the moment when everything is healed until every node has what any had then, in milliseconds. If a node needs a
+    /// snapshot for that, the time counts from its installation.
     pub recovered_ms: u64,
+    /// From the moment when everything is healed until such a snapshot is installed, in milliseconds. It holds the whole state.
+    pub installed_ms: u64,
     /// From the moment when a majority is stable until a write is acknowledged, and between two of them, in milliseconds.
     pub available_ms: u64,
     /// Between two acknowledgements of writes while a majority is up and untouched by any fault, in milliseconds.
@@ -83,6 +86,7 @@ impl Default for Bounds {
     fn default() -> Self {
         Self {
             recovered_ms: 5_000,
+            installed_ms: 30_000,
             available_ms: 5_000,
             majority_ms: 30_000,
             cannot_call_ms: 10_000,

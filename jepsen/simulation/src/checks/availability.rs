@@ -60,8 +60,12 @@ pub(super) fn recovery(reading: &RunIndex<'_>) -> Judgement {
     match are_same.and(after(|what| matches!(what, Mark::CaughtUp { .. } | Mark::Recovered { .. }))) {
         None => found.open("nobody saw all nodes with the same state after everything was healed"),
         Some(caught_up) => {
-            let took = caught_up.at.ms_since(healed);
-            found.check(took <= reading.case.bounds.recovered_ms, || Anomaly::new("late-recovery", format!("it took {took} ms")));
+            let installs = history.marks.iter().filter(|marked| matches!(marked.what, Mark::SnapshotInstalled { .. }));
+            let installed = installs.map(|marked| marked.at).filter(|at| *at <= caught_up.at).fold(healed, Moment::max);
+            let (installing, took) = (installed.ms_since(healed), caught_up.at.ms_since(installed));
+            let bounds = reading.case.bounds;
+            found.check(installing <= bounds.installed_ms, || Anomaly::new("late-snapshot", format!("it took {installing} ms")));
+            found.check(took <= bounds.recovered_ms, || Anomaly::new("late-recovery", format!("it took {took} ms")));
         }
     }
     found.judgement()

@@ -225,6 +225,11 @@ pub enum Mark {
     Stable,
     /// The cluster is no longer stable.
     Unstable,
+    /// A node installed a snapshot to catch up after everything was healed.
+    SnapshotInstalled {
+        /// Which node.
+        node: NodeId,
+    },
     /// All nodes that should run have applied what any of them had when everything was healed.
     CaughtUp {
         /// Entries.

@@ -6,7 +6,7 @@ use proofline_simulation::{
     checks::{
         Judgement, MUTATIONS, MutationResult, Predicate, SyntheticRun, judge, judge_one, mutate_all, second_opinion, synthesise, table,
     },
-    history::{Action, Operation},
+    history::{Action, Mark, NodeId, Operation, TimedMark},
 };
 use proptest::prelude::*;
 
@@ -102,4 +102,25 @@ fn a_checker_of_somebody_elses_refutes_an_answer_against_real_time_as_ours_does(
     }
     assert!(matches!(judge_one(&case, Predicate::RealTime), Judgement::False { .. }));
     assert_eq!(second_opinion(&case).refuted.len(), 1);
+}
+
+#[test]
+fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery() {
+    let anomalies = |installed_ms: Option<u64>, caught_up_ms: u64| {
+        let SyntheticRun { mut case, .. } = made_up(1);
+        let marks = &mut case.history.marks;
+        let healed = marks.iter().rfind(|marked| marked.what == Mark::Healed).unwrap().at;
+        marks.iter_mut().rfind(|marked| matches!(marked.what, Mark::Recovered { .. })).unwrap().at = healed.plus_ms(caught_up_ms);
+        marks.extend(installed_ms.map(|ms| TimedMark { at: healed.plus_ms(ms), what: Mark::SnapshotInstalled { node: NodeId(1) } }));
+        match judge_one(&case, Predicate::Recovery) {
+            Judgement::True => Vec::new(),
+            Judgement::False { anomalies, .. } => anomalies.iter().map(|anomaly| anomaly.name).collect(),
+            Judgement::Unknown(why) => panic!("{why:?}"),
+        }
+    };
+    assert_eq!(anomalies(None, 8_000), ["late-recovery"]);
+    assert_eq!(anomalies(Some(7_000), 8_000), [""; 0]);
+    assert_eq!(anomalies(Some(2_000), 8_000), ["late-recovery"]);
+    assert_eq!(anomalies(Some(9_000), 8_000), ["late-recovery"]);
+    assert_eq!(anomalies(Some(31_000), 32_000), ["late-snapshot"]);
 }
