@@ -40,10 +40,14 @@ impl Port {
 
     /// Reserves the port of an address, unless it is reserved or in use.
     pub(crate) fn at(address: SocketAddr) -> Option<Self> {
+        Self::keep(address).filter(|_| TcpListener::bind(address).is_ok())
+    }
+
+    /// Reserves the port of a program that may be running, so that it gets it again after a restart. `None` if it is reserved already.
+    #[must_use]
+    pub fn keep(address: SocketAddr) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("proofline-cluster/{}", address.port())).ok()?;
-        let name = UnixDatagram::bind_addr(&name).ok()?;
-        let address = TcpListener::bind(address).ok()?.local_addr().ok()?;
-        Some(Self { address, _name: Arc::new(name) })
+        Some(Self { address, _name: Arc::new(UnixDatagram::bind_addr(&name).ok()?) })
     }
 
     /// Returns the address to listen on.
@@ -66,7 +70,10 @@ mod tests {
         let listener = TcpListener::bind(address).unwrap();
         drop(held);
         assert!(Port::at(address).is_none(), "somebody listens, though it is not held");
+        let kept = Port::keep(address).unwrap();
         drop(listener);
+        assert!(Port::at(address).is_none(), "it is kept for the program that stopped");
+        drop(kept);
         assert!(Port::at(address).is_some(), "it is given back");
     }
 }

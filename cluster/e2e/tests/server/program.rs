@@ -6,7 +6,7 @@ use std::{
     net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::Stdio,
-    sync::LazyLock,
+    sync::{LazyLock, Mutex},
     time::Duration,
 };
 
@@ -38,11 +38,31 @@ pub(crate) fn printed<'a>(said: &'a str, part: &str) -> &'a str {
 /// Where the program keeps what is temporary, and its cluster. Whatever still runs there ends with it.
 pub(crate) struct Place {
     pub(crate) root: TempDir,
+    /// The ports of its nodes, which another test could otherwise draw while they are stopped.
+    ports: Mutex<Vec<Port>>,
+}
+
+/// Returns the addresses in the configurations of all nodes under a directory.
+fn node_addresses(directory: &Path) -> Vec<SocketAddr> {
+    let addresses = |path: PathBuf| {
+        if path.extension() == Some(OsStr::new("toml")) && path.file_name().unwrap().as_encoded_bytes().starts_with(b"node-") {
+            return fs::read_to_string(path).unwrap().split('"').filter_map(|value| value.parse().ok()).collect();
+        }
+        node_addresses(&path)
+    };
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| !path.is_symlink())
+        .flat_map(addresses)
+        .collect()
 }
 
 impl Place {
     pub(crate) fn new() -> Self {
-        Self { root: tempfile::tempdir().unwrap() }
+        Self { root: tempfile::tempdir().unwrap(), ports: Mutex::default() }
     }
 
     /// The default directory of a cluster.
@@ -52,6 +72,7 @@ impl Place {
 
     /// Runs the program to its end, and returns its exit code and what it said.
     pub(crate) async fn run(&self, arguments: &[&str]) -> (Option<i32>, String) {
+        self.ports.lock().unwrap().extend(node_addresses(self.root.path()).into_iter().filter_map(Port::keep));
         let mut command = Command::new(&*PROGRAM);
         command
             .current_dir(self.root.path())
@@ -270,6 +291,7 @@ async fn a_relay_that_outlived_its_nodes_is_replaced_and_not_left_behind() {
     place.expect(&["down"], 0, &["1 nodes stopped"]).await;
     fs::rename(&aside, &recorded).unwrap();
     assert_eq!(processes_of(&place.cluster()).len(), 1, "the relay runs on");
+    assert!(place.ports.lock().unwrap().len() >= 2, "the stopped node keeps its ports for clients and peers");
 
     place.up_and_record().await;
     place.expect(&["down"], 0, &["1 nodes stopped"]).await;
