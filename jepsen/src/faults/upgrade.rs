@@ -15,13 +15,19 @@ use crate::{
 
 /// How long it may take until a fault shows.
 const SHOWN_WITHIN: Duration = Duration::from_secs(15);
+/// Every member must answer for a version to be raised, and partitions can follow each other for a minute.
+const RAISED_WITHIN: Duration = Duration::from_secs(120);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// What a node ends with whose directory is not the one that the others know.
 const REFUSED: i32 = 11;
 
-/// Tells whether a version was not raised because a member did not say that it knows it.
-fn is_too_early(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(CommandError::Call(CallError::Refused(refusal))) if refusal.reason == Reason::NotKnownEverywhere)
+/// Tells whether another fault can explain why a version was not raised. Raising it twice is harmless.
+fn is_transient(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(CommandError::Call(CallError::Refused(refusal))) => refusal.reason == Reason::NotKnownEverywhere,
+        Some(CommandError::Call(_) | CommandError::FateUnknown(_)) => true,
+        _ => false,
+    }
 }
 
 impl NodeLane<'_> {
@@ -31,14 +37,14 @@ impl NodeLane<'_> {
         let restarted = self.restart_each(planned, targets).await?;
         let to = proofline_ledger::limits::APPLY_VERSION;
         let raise = Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: "upgraded".to_owned() });
-        let until = Instant::now() + SHOWN_WITHIN;
+        let until = Instant::now() + RAISED_WITHIN;
         let mut raised = self.fleet.govern(&self.observer, "raise the apply version", raise.clone(), &[Reason::AlreadyDone]).await;
         // Retry if the node has just restarted, or is busy with another fault.
-        while raised.as_ref().is_err_and(is_too_early) && Instant::now() < until {
+        while raised.as_ref().is_err_and(is_transient) && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
             raised = self.fleet.govern(&self.observer, "raise the apply version", raise.clone(), &[Reason::AlreadyDone]).await;
         }
-        let mut is_in_force = false;
+        let (mut is_in_force, until) = (false, Instant::now() + SHOWN_WITHIN);
         // The node that responds may lag.
         while !is_in_force && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
