@@ -21,4 +21,9 @@ if ! has_recordings; then
   echo "test: SKIPPED these tests, because $PROOFLINE_RECORDINGS has no airline-otlp.jsonl.gz (CONTRIBUTING.md, \"Recordings\"):"
   cargo test --quiet --workspace --tests -- --list with_recordings | sed -n 's/^\(.*\): test$/  \1/p'
 fi
+if [ "$status" -ne 0 ]; then
+  # A shortened log keeps its end.
+  echo "test: FAILED. What the failed tests said, once more:"
+  sed -n '/^---- .* stdout ----$/,/^failures:$/p' "$log"
+fi
 exit "$status"

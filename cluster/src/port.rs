@@ -39,7 +39,8 @@ impl Port {
     }
 
     /// Reserves the port of an address, unless it is reserved or in use.
-    pub(crate) fn at(address: SocketAddr) -> Option<Self> {
+    #[must_use]
+    pub fn at(address: SocketAddr) -> Option<Self> {
         Self::keep(address).filter(|_| TcpListener::bind(address).is_ok())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     env, fs,
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     os::unix::process::CommandExt as _,
     path::Path,
     process::Stdio,
@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{lock_key, write_pem};
-use proofline_cluster::{Binaries, Plan, TENANT};
+use proofline_cluster::{Binaries, Plan, Port, TENANT};
 use proofline_proto::console::PORT;
 
 use crate::{
@@ -43,7 +43,9 @@ pub(super) fn prepare(plan: &Plan) -> Result<()> {
 /// Starts a console that outlives this process, in place of the cluster's earlier one. It opens the browser.
 pub(super) async fn open(plan: &Plan) -> Result<()> {
     lifecycle::stop_console(plan)?;
-    let port = if TcpListener::bind((Ipv4Addr::LOCALHOST, PORT)).is_ok() { PORT } else { 0 };
+    // Reserved until the console listens, so that another demo takes another port.
+    let default_port = Port::at((Ipv4Addr::LOCALHOST, PORT).into());
+    let port = if default_port.is_some() { PORT } else { 0 };
     let log = plan.root.join("console.log");
     let mut command = admin::command_line(plan)?;
     command.args(["console", "--tenant", TENANT, "--start-page", "/?range=30d", "--port", &port.to_string()]);

@@ -13,7 +13,8 @@ open=$(sed 's/.*action="\([^"]*\)".*/\1/' "$1")
 token=$(sed 's/.*name="token" value="\([^"]*\)".*/\1/' "$1")
 curl -sS --noproxy '*' -H 'Origin: null' --cookie-jar cookies --data "token=$token" "$open"
 curl -sS --noproxy '*' --location --cookie cookies --output page --write-out '%{url_effective}' "${open}ed" >address.part
-mv address.part address
+# Once the address is there, no process of the browser names the home.
+exec mv address.part address
 "#;
 
 /// Runs the demo on a pseudo-terminal, and returns its output once the browser has its page.

@@ -70,9 +70,13 @@ impl Place {
         self.root.path().join("proofline/cluster")
     }
 
+    fn keep_ports(&self) {
+        self.ports.lock().unwrap().extend(node_addresses(self.root.path()).into_iter().filter_map(Port::keep));
+    }
+
     /// Runs the program to its end, and returns its exit code and what it said.
     pub(crate) async fn run(&self, arguments: &[&str]) -> (Option<i32>, String) {
-        self.ports.lock().unwrap().extend(node_addresses(self.root.path()).into_iter().filter_map(Port::keep));
+        self.keep_ports();
         let mut command = Command::new(&*PROGRAM);
         command
             .current_dir(self.root.path())
@@ -87,6 +91,7 @@ impl Place {
 
     /// Pastes a command into a shell, and returns its output and its errors.
     pub(crate) async fn typed(&self, line: &str) -> (String, String) {
+        self.keep_ports();
         let programs = [PROGRAM.parent().unwrap(), Path::new("/usr/bin"), Path::new("/bin")];
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(line).env("PATH", std::env::join_paths(programs).unwrap()).env("HOME", self.root.path());
