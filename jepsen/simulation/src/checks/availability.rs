@@ -15,8 +15,7 @@ use crate::history::{Action, Answer, Installed, Mark, Moment, Operation, Outcome
 pub(super) fn stable_spans(reading: &RunIndex<'_>) -> Vec<(Moment, Moment)> {
     let history = &reading.case.history;
     if history.faults.is_empty() {
-        let first = first_write(reading).map_or(Moment::NEVER, |write| write.returned);
-        return vec![(first, end_of_writes(reading))];
+        return vec![(first_acknowledgement(reading), end_of_writes(reading))];
     }
     let mut spans = Vec::new();
     let mut since = None;
@@ -36,8 +35,8 @@ fn is_write(operation: &&Operation) -> bool {
     matches!(operation.action, Action::Append { .. })
 }
 
-fn first_write<'a>(reading: &RunIndex<'a>) -> Option<&'a Operation> {
-    reading.operations().iter().filter(is_write).find(|it| it.answer().is_some())
+fn first_acknowledgement(reading: &RunIndex<'_>) -> Moment {
+    reading.batches.iter().map(|batch| batch.acknowledged).min().unwrap_or(Moment::NEVER)
 }
 
 /// The time at which the last write was invoked.
@@ -80,7 +79,7 @@ pub(super) fn liveness(reading: &RunIndex<'_>) -> Judgement {
     if !spans.iter().any(|span| span.1.ms_since(span.0) > bounds.available_ms) {
         found.open("the cluster was never stable for long enough to say");
     }
-    let writing = (acknowledged.first().copied().unwrap_or(Moment::NEVER), end_of_writes(reading));
+    let writing = (first_acknowledgement(reading), end_of_writes(reading));
     let untouched = majority::untouched(reading).into_iter().map(|(from, to)| (from.max(writing.0), to.min(writing.1)));
     let beside_mute: Vec<_> = majority::untouched_beside_one_that_cannot_call(reading);
     let demands = [

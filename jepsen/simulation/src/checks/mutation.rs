@@ -1,4 +1,7 @@
 //! Mutation tests of the checker: mutations of valid runs, each with the predicate that must catch it.
+//!
+//! A mutation picks only among the targets at which it makes the run invalid. A real run has others too: a request whose response
+//! was lost, a retry, a read of entries that no client sent.
 
 mod containment;
 mod context;

@@ -5,7 +5,7 @@ use proofline_proto::v1::{self, entry_core::Body as Recorded};
 use super::context::MutationContext;
 use crate::{
     checks::EntryBody,
-    history::{Answer, Moment, Outcome, Ruling},
+    history::{Action, Answer, Moment, Outcome, Receipt, Ruling},
 };
 
 fn decide(context: &mut MutationContext<'_>, position: usize, verdict: v1::Verdict) -> Option<()> {
@@ -38,8 +38,11 @@ pub(super) fn allow_after_revoke(context: &mut MutationContext<'_>) -> Option<()
 }
 
 pub(super) fn answer_allows(context: &mut MutationContext<'_>) -> Option<()> {
-    let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
-    answer(context, position, Ruling::Allow);
+    let is_denial = |receipt: &Receipt| receipt.ruling == Ruling::Deny;
+    let position =
+        context.an_operation(|it| matches!(it.answer(), Some(Answer::Appended { events, .. }) if events.iter().any(is_denial)))?;
+    let Answer::Appended { events, .. } = context.answer(position)? else { return None };
+    events.iter_mut().find(|receipt| is_denial(receipt))?.ruling = Ruling::Allow;
     Some(())
 }
 
@@ -61,30 +64,22 @@ pub(super) fn drop_revoke(context: &mut MutationContext<'_>) -> Option<()> {
 
 /// Dates the acknowledgement of a revocation before an event below it was sent that was allowed before the revocation.
 pub(super) fn late_event_allowed(context: &mut MutationContext<'_>) -> Option<()> {
-    let entries = context.entries();
-    let revoked = |body: &EntryBody| match body {
-        EntryBody::Revoke { session, .. } => Some(session.clone()),
-        _ => None,
-    };
-    let (index, session) = entries.iter().find_map(|entry| {
-        let session = revoked(&entry.body)?;
-        let is_allowed = |other: &&crate::checks::Entry| {
-            other.index < entry.index
-                && is_ruled(&other.body, Ruling::Allow)
-                && other.session.as_ref().is_some_and(|at| at.session == session)
-        };
-        entries.iter().any(|other| is_allowed(&other)).then_some((entry.index, session.clone()))
-    })?;
-    for operation in &mut context.case.history.operations {
-        match &operation.outcome {
-            Outcome::Ok { answer: Answer::Commanded { index: at } } if *at == index => {
-                (operation.invoked, operation.returned) = (Moment(1), Moment(2));
-            }
-            _ => {}
+    let mut allowed: Vec<(u64, String)> = Vec::new();
+    for operation in &context.case.history.operations {
+        if let (Action::Append { events, .. }, Some(Answer::Appended { first_index, events: receipts })) =
+            (&operation.action, operation.answer())
+        {
+            let events = events.iter().zip(receipts).filter(|(_, receipt)| receipt.ruling == Ruling::Allow);
+            allowed.extend(events.map(|(event, _)| (*first_index, event.session.clone())));
         }
     }
-    // It is about sessions that were written to before: nothing else was asked so early.
-    (!session.is_empty()).then_some(())
+    let position = context.an_operation(|it| {
+        let (Action::Revoke { session, .. }, Some(Answer::Commanded { index })) = (&it.action, it.answer()) else { return false };
+        allowed.iter().any(|(earlier, of)| earlier < index && of == session)
+    })?;
+    let operation = context.operation(position)?;
+    (operation.invoked, operation.returned) = (Moment(1), Moment(2));
+    Some(())
 }
 
 pub(super) fn release_unasked(context: &mut MutationContext<'_>) -> Option<()> {

@@ -1,11 +1,11 @@
 //! Mutations of the nodes' logs.
 
-use proofline_proto::v1::entry_core::Body as Recorded;
+use proofline_proto::{Reason, v1::entry_core::Body as Recorded};
 
 use super::context::{MutationContext, alter_event, rewritten};
 use crate::{
     checks::{EntryBody, RunIndex},
-    history::{Action, Answer, Fault, FaultEvidence, FaultId, FaultRecord, Installed, Moment},
+    history::{Action, Answer, Fault, FaultEvidence, FaultId, FaultRecord, Installed, Moment, Outcome},
 };
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -57,7 +57,12 @@ pub(super) fn drop_entry(context: &mut MutationContext<'_>) -> Option<()> {
 }
 
 pub(super) fn drop_equivocation(context: &mut MutationContext<'_>) -> Option<()> {
-    let place = context.an_entry(|entry| matches!(entry.body, EntryBody::Equivocation { .. }))?;
+    let is_reported = |outcome: &Outcome| matches!(outcome, Outcome::Fail { reason, .. } if reason == Reason::Equivocation.as_str());
+    let reported = context.an_operation(|it| matches!(it.action, Action::Equivocate { .. }) && is_reported(&it.outcome))?;
+    let Action::Equivocate { batch: second, .. } = context.operation(reported)?.action.clone() else { return None };
+    let place = context.an_entry(
+        |entry| matches!(&entry.body, EntryBody::Equivocation { batch } if (&batch.lane, batch.epoch) == (&second.lane, second.epoch)),
+    )?;
     context.each_log(|log| drop(log.remove(place)));
     Some(())
 }
@@ -87,22 +92,13 @@ pub(super) fn double_id(context: &mut MutationContext<'_>) -> Option<()> {
 
 /// Swaps two batches of one event, and their acknowledgements with them: only real time tells.
 pub(super) fn swap_in_time(context: &mut MutationContext<'_>) -> Option<()> {
-    let single = |operation: &crate::history::Operation| match (&operation.action, operation.answer()) {
-        (Action::Append { events, .. }, Some(Answer::Appended { first_index, .. })) if events.len() == 1 => Some(*first_index),
-        _ => None,
-    };
-    let (first, one) = {
+    let (first, second) = {
         let reading = RunIndex::of(context.case);
-        let found = reading.operations().iter().find_map(|operation| Some((single(operation)?, operation.returned)));
-        found?
+        let singles = reading.batches.iter().filter(|batch| batch.events.len() == 1);
+        let singles: Vec<_> = singles.filter_map(|batch| Some((batch, batch.acknowledgements().next()?.1))).collect();
+        let (earlier, first) = singles.first()?;
+        (*first, singles.iter().find(|(later, _)| later.invoked > earlier.acknowledged)?.1)
     };
-    let other = context
-        .case
-        .history
-        .operations
-        .iter()
-        .find(|operation| operation.invoked > one && single(operation).is_some_and(|index| index > first));
-    let second = other.and_then(single)?;
     let (low, high) = (usize::try_from(first).ok()?, usize::try_from(second).ok()?);
     context.each_log(|log| log.swap(low, high));
     for place in [low, high] {
@@ -112,7 +108,7 @@ pub(super) fn swap_in_time(context: &mut MutationContext<'_>) -> Option<()> {
         })?;
     }
     for operation in &mut context.case.history.operations {
-        if let crate::history::Outcome::Ok { answer: Answer::Appended { first_index, .. } } = &mut operation.outcome {
+        if let Outcome::Ok { answer: Answer::Appended { first_index, .. } } = &mut operation.outcome {
             if *first_index == first {
                 *first_index = second;
             } else if *first_index == second {

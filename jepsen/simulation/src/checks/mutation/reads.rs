@@ -1,18 +1,24 @@
 //! Mutations of reads, streams, checkpoints and proofs.
 
 use super::context::MutationContext;
-use crate::history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Moment, Observation, Observed, Outcome};
+use crate::{
+    checks::{RunIndex, availability::stable_spans},
+    history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Moment, Observation, Observed, Outcome, Run},
+};
 
 fn entries_read(answer: Option<&Answer>) -> bool {
     matches!(answer, Some(Answer::Entries(run)) if run.count > 0)
 }
 
 pub(super) fn read_early(context: &mut MutationContext<'_>) -> Option<()> {
-    let position = context.an_operation(|it| entries_read(it.answer()) && it.invoked > Moment(1_000))?;
+    let reading = RunIndex::of(context.case);
+    // The founding entries, and those that the ledger makes, were sent by nobody.
+    let was_sent: Vec<bool> = (0..reading.size()).map(|index| reading.sent(index).is_some_and(|at| at > Moment(0))).collect();
+    let has_sent_entry = |run: &Run| (0..).zip(&was_sent).any(|(index, was_sent)| *was_sent && (run.first..run.end()).contains(&index));
+    let position = context.an_operation(|it| matches!(it.answer(), Some(Answer::Entries(run)) if has_sent_entry(run)))?;
     let operation = context.operation(position)?;
     (operation.invoked, operation.returned) = (Moment(0), Moment(0));
-    let Answer::Entries(run) = context.answer(position)? else { return None };
-    (run.first > 4 || run.count > 20).then_some(())
+    Some(())
 }
 
 pub(super) fn other_entries(context: &mut MutationContext<'_>) -> Option<()> {
@@ -41,62 +47,55 @@ pub(super) fn head_goes_back(context: &mut MutationContext<'_>) -> Option<()> {
     Some(())
 }
 
-/// Finds a stream of one kind that brought enough, and returns what it brought.
-fn stream<'a>(context: &'a mut MutationContext<'_>, suits: fn(&Action) -> bool, at_least: usize) -> Option<&'a mut Vec<Observation>> {
-    let position = context.an_operation(|it| suits(&it.action) && it.observed.len() >= at_least)?;
-    Some(&mut context.operation(position)?.observed)
-}
-
-const fn is_tail(action: &Action) -> bool {
-    matches!(action, Action::Tail { .. })
-}
-
-const fn is_watch(action: &Action) -> bool {
-    matches!(action, Action::WatchContainment { .. })
-}
-
-pub(super) fn hole_in_tail(context: &mut MutationContext<'_>) -> Option<()> {
-    let observed = stream(context, is_tail, 3)?;
-    observed.remove(observed.len() / 2);
-    Some(())
-}
-
-pub(super) fn tail_repeats(context: &mut MutationContext<'_>) -> Option<()> {
-    let observed = stream(context, is_tail, 3)?;
-    let copy = observed.get(1)?.clone();
-    observed.insert(2, copy);
-    Some(())
-}
-
-fn change(observed: &[Observation]) -> Option<usize> {
-    observed.iter().position(|seen| matches!(seen.what, Observed::Change { .. }))
-}
-
-/// Finds a watch that delivered a change and something after it.
-fn watch<'a>(context: &'a mut MutationContext<'_>) -> Option<(&'a mut Vec<Observation>, usize)> {
-    let position =
-        context.an_operation(|it| is_watch(&it.action) && change(&it.observed).is_some_and(|position| position + 1 < it.observed.len()))?;
+/// Finds a stream that delivered such a message and something after it, and returns its messages and that one's position.
+fn stream<'a>(context: &'a mut MutationContext<'_>, suits: fn(&Observed) -> bool) -> Option<(&'a mut Vec<Observation>, usize)> {
+    let find = |observed: &[Observation]| observed.split_last()?.1.iter().position(|seen| suits(&seen.what));
+    let position = context.an_operation(|it| find(&it.observed).is_some())?;
     let observed = &mut context.operation(position)?.observed;
-    let position = change(observed)?;
+    let position = find(observed)?;
     Some((observed, position))
 }
 
-pub(super) fn lose_change(context: &mut MutationContext<'_>) -> Option<()> {
-    let (observed, position) = watch(context)?;
+const fn has_entries(message: &Observed) -> bool {
+    matches!(message, Observed::Entries(run) if run.count > 0)
+}
+
+const fn is_change(message: &Observed) -> bool {
+    matches!(message, Observed::Change { .. })
+}
+
+fn lose(context: &mut MutationContext<'_>, suits: fn(&Observed) -> bool) -> Option<()> {
+    let (observed, position) = stream(context, suits)?;
     observed.remove(position);
     Some(())
 }
 
-pub(super) fn double_change(context: &mut MutationContext<'_>) -> Option<()> {
-    let (observed, position) = watch(context)?;
+fn repeat(context: &mut MutationContext<'_>, suits: fn(&Observed) -> bool) -> Option<()> {
+    let (observed, position) = stream(context, suits)?;
     let copy = observed.get(position)?.clone();
     observed.insert(position + 1, copy);
     Some(())
 }
 
+pub(super) fn hole_in_tail(context: &mut MutationContext<'_>) -> Option<()> {
+    lose(context, has_entries)
+}
+
+pub(super) fn tail_repeats(context: &mut MutationContext<'_>) -> Option<()> {
+    repeat(context, has_entries)
+}
+
+pub(super) fn lose_change(context: &mut MutationContext<'_>) -> Option<()> {
+    lose(context, is_change)
+}
+
+pub(super) fn double_change(context: &mut MutationContext<'_>) -> Option<()> {
+    repeat(context, is_change)
+}
+
 pub(super) fn phantom_change(context: &mut MutationContext<'_>) -> Option<()> {
-    let observed = stream(context, is_watch, 1)?;
-    let Observed::Change { containment, .. } = &mut observed.get_mut(0)?.what else { return None };
+    let (observed, position) = stream(context, is_change)?;
+    let Observed::Change { containment, .. } = &mut observed.get_mut(position)?.what else { return None };
     *containment += 1_000;
     Some(())
 }
@@ -200,9 +199,14 @@ pub(super) fn checkpoints_stand_still(context: &mut MutationContext<'_>) -> Opti
     });
     let mut seen: Vec<_> = seen.collect();
     seen.sort_unstable_by_key(|(at, _)| *at);
-    let ((began, first), (ended, _)) = (seen.first().map(|(at, size)| (*at, **size))?, seen.last()?);
-    let is_long = ended.ms_since(began) > 2 * context.case.bounds.covered_ms;
-    seen.pop();
+    let (first, (ended, _)) = (*seen.first()?.1, seen.pop()?);
     seen.into_iter().for_each(|(_, size)| *size = first);
-    is_long.then_some(())
+    let reading = RunIndex::of(context.case);
+    let spans = stable_spans(&reading);
+    let is_overdue = reading.batches.iter().any(|batch| {
+        let due = batch.acknowledged.plus_ms(reading.case.bounds.covered_ms);
+        let is_stable = spans.iter().any(|span| span.0 <= batch.acknowledged && due <= span.1);
+        is_stable && due < ended && batch.acknowledgements().any(|(_, index, _)| index >= first)
+    });
+    is_overdue.then_some(())
 }

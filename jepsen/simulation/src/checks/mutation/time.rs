@@ -22,7 +22,9 @@ fn stand_still(context: &mut MutationContext<'_>, from: Moment, milliseconds: u6
 pub(super) fn late_recovery(context: &mut MutationContext<'_>) -> Option<()> {
     let healed = context.case.history.marks.iter().rev().find(|marked| marked.what == Mark::Healed)?.at;
     let late = context.case.bounds.recovered_ms + 1_000;
-    let recovered = context.case.history.marks.iter_mut().filter(|marked| matches!(marked.what, Mark::Recovered { .. }));
+    let marks = &mut context.case.history.marks;
+    marks.retain(|marked| !matches!(marked.what, Mark::SnapshotInstalled { .. }));
+    let recovered = marks.iter_mut().filter(|marked| matches!(marked.what, Mark::CaughtUp { .. } | Mark::Recovered { .. }));
     recovered.for_each(|marked| marked.at = healed.plus_ms(late));
     Some(())
 }
@@ -49,10 +51,11 @@ pub(super) fn idle_beside_frozen(context: &mut MutationContext<'_>) -> Option<()
     Some(())
 }
 
-/// One node cannot call the others all the time; nothing else is wrong.
+/// One node cannot call the others during the pause; nothing else is wrong.
 pub(super) fn idle_beside_one_that_cannot_call(context: &mut MutationContext<'_>) -> Option<()> {
     let from = an_acknowledgement_before_the_last_write(context)?;
-    fault(context, Fault::CannotCall)?.ended = Moment::NEVER;
+    let fault = fault(context, Fault::CannotCall)?;
+    (fault.began, fault.ended) = (from, Moment(from.0 + 1));
     stand_still(context, from, context.case.bounds.cannot_call_ms + 1_000);
     Some(())
 }
