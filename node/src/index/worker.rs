@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_ledger::{CommitmentAt, EntryIndex, Hash, KeyIndex, RecentKeys, TreeSize, confirmed_commitment, next_commitment};
+use proofline_ledger::{CommitmentAt, EntryIndex, Hash, KeyIndex, RecentKeys, TreeSize, confirmed_commitment, listing, next_commitment};
 use proofline_proto::{peer::Opinion, v1::StateCommitment};
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +17,10 @@ use crate::{
 
 /// Limit on buffered rows; beyond it they are flushed early.
 const BUFFERED_BYTES_MAX: usize = 48 << 20;
+/// Limit on verified commitments whose rows are only in memory. A node that catches up verifies many in a row, and a restart repeats these.
+const UNWRITTEN_MAX: u32 = 128;
+/// How often such a node logs its progress.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Limit on the entries waiting for a commitment. A larger backlog is indexed on every node before one is proposed: otherwise nothing could
 /// be published while the followers compute what took the leader minutes.
@@ -50,6 +54,9 @@ pub(super) struct IndexWorker {
     confirmed: Option<CommitmentAt>,
     /// The newest of them whose map was written.
     written: Option<EntryIndex>,
+    /// Commitments verified since rows were last written.
+    unwritten: u32,
+    logged_at: Instant,
 }
 
 impl IndexWorker {
@@ -59,7 +66,7 @@ impl IndexWorker {
         let (index, confirmed) = (KeyIndex::open(&*state)?, confirmed_commitment(&*state)?);
         // Rows that refer to it were written after it: as its map, or as an early flush towards the next one.
         let written = confirmed.map(|of| of.index);
-        Ok(Self { state, taken: progress.taken, keys: keys.clone(), index, confirmed, written })
+        Ok(Self { state, taken: progress.taken, keys: keys.clone(), index, confirmed, written, unwritten: 0, logged_at: Instant::now() })
     }
 
     pub(super) fn taken(&self) -> TreeSize {
@@ -130,6 +137,9 @@ impl IndexWorker {
             return Err(IndexerError::Map { commitment, size, claimed: map_root, computed });
         }
         tracing::debug!(%commitment, %size, keys = self.index.keys(), took = ?began.elapsed(), "computed a state commitment again");
+        // Before `next` counts as confirmed, so that no query is served from a map that may be old or unpublished.
+        self.unwritten += 1;
+        self.write_held()?;
         self.confirmed = Some(next);
         Ok(ConfirmOutcome::True(commitment))
     }
@@ -155,12 +165,21 @@ impl IndexWorker {
         Ok(true)
     }
 
-    /// Flushes the buffered rows when they exceed the limit, although they are not the map of any commitment.
+    /// Flushes the buffered rows when they exceed a limit, although they are not the map of a confirmed commitment.
     fn write_held(&mut self) -> Result<(), IndexerError> {
-        if self.index.held_bytes() > BUFFERED_BYTES_MAX {
-            self.state.write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?;
+        if self.index.held_bytes() <= BUFFERED_BYTES_MAX && self.unwritten < UNWRITTEN_MAX {
+            return Ok(());
         }
-        Ok(())
+        if self.unwritten > 1 && self.logged_at.elapsed() >= LOG_INTERVAL {
+            tracing::info!(indexed = %self.index.size(), of = %listing::head(&*self.state)?.size, "recomputing state commitments");
+            self.logged_at = Instant::now();
+        }
+        self.write()
+    }
+
+    fn write(&mut self) -> Result<(), IndexerError> {
+        self.unwritten = 0;
+        Ok(self.state.write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?)
     }
 
     /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint of `covered` entries shows it.
@@ -170,7 +189,7 @@ impl IndexWorker {
         let servable = self.confirmed.filter(|commitment| commitment.size == self.index.size() && commitment.index.0 < covered.0);
         let Some(commitment) = servable.filter(|commitment| self.written != Some(commitment.index)) else { return Ok((false, self)) };
         let blocking = tokio::task::spawn_blocking(move || {
-            self.state.write_own(self.index.take_changes(Some(commitment.index)))?;
+            self.write()?;
             self.written = Some(commitment.index);
             Ok((true, self))
         });

@@ -8,7 +8,8 @@ use std::{
 use ed25519_dalek::Signer as _;
 use futures::future::BoxFuture;
 use proofline_ledger::{
-    CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, indexed_commitment, listing, newest_commitment, signed,
+    CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, confirmed_commitment, indexed_commitment, listing,
+    newest_commitment, signed,
 };
 use proofline_node::{
     checkpoint::{
@@ -345,6 +346,35 @@ async fn what_a_snapshot_says_about_keys_is_computed_again_before_it_is_cosigned
     new.cosign().await.unwrap();
     new.publish().await;
     assert_eq!(new.node.store.view().get(Table::KeyMap, &[0]).unwrap(), root_page);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_catches_up_writes_its_progress_but_serves_no_old_map() {
+    let mut voter = Voter::start(1).await;
+    initialize(&voter.node, &[&voter.node]).await;
+    leader(&[&voter.node]).await;
+    write(&voter.node, vec![Item::Genesis(genesis())]).await;
+    write(&voter.node, vec![registration(), opening()]).await;
+    let state = voter.node.store.view();
+    let (mut previous, mut commitments) = (BatchDigest::NONE, Vec::new());
+    for sequence in 1..=130 {
+        let (item, digest) = batch(sequence, &previous, vec![b"x".to_vec()]);
+        previous = digest;
+        write(&voter.node, vec![item]).await;
+        write(&voter.node, vec![Item::Commitment(truth(&voter.node))]).await;
+        commitments.extend(newest_commitment(&*state, TreeSize(u64::MAX)).unwrap());
+    }
+    voter.index();
+    voter.confirms(commitments[129]).await;
+
+    assert_eq!(indexed_commitment(&*state).unwrap(), None);
+    let mut resumed = KeyIndex::open(&*state).unwrap();
+    assert_eq!((resumed.size(), confirmed_commitment(&*state).unwrap()), (commitments[127].size, Some(commitments[126])));
+    resumed.advance(&*state, commitments[129].size).unwrap();
+    assert_eq!(resumed.root(), commitments[129].map_root);
+
+    voter.publish().await;
+    assert_eq!(indexed_commitment(&*state).unwrap(), Some(commitments[129]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
