@@ -2,7 +2,7 @@
 
 use super::context::MutationContext;
 use crate::{
-    checks::{RunIndex, availability::stable_spans},
+    checks::{RunIndex, availability::stable_spans, checkpoints::coverage_deadline},
     history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Moment, Observation, Observed, Outcome, Run},
 };
 
@@ -47,13 +47,15 @@ pub(super) fn head_goes_back(context: &mut MutationContext<'_>) -> Option<()> {
     Some(())
 }
 
-/// Finds a stream that delivered such a message and something after it, and returns its messages and that one's position.
+/// Picks such a message of a stream, but not its last, and returns the stream's messages and that one's position.
 fn stream<'a>(context: &'a mut MutationContext<'_>, suits: fn(&Observed) -> bool) -> Option<(&'a mut Vec<Observation>, usize)> {
-    let find = |observed: &[Observation]| observed.split_last()?.1.iter().position(|seen| suits(&seen.what));
-    let position = context.an_operation(|it| find(&it.observed).is_some())?;
-    let observed = &mut context.operation(position)?.observed;
-    let position = find(observed)?;
-    Some((observed, position))
+    let find = |observed: &[Observation]| -> Vec<usize> {
+        observed.iter().enumerate().rev().skip(1).filter(|(_, seen)| suits(&seen.what)).map(|(position, _)| position).collect()
+    };
+    let stream = context.an_operation(|it| !find(&it.observed).is_empty())?;
+    let positions = find(&context.operation(stream)?.observed);
+    let position = *context.rng.one_of(&positions)?;
+    Some((&mut context.operation(stream)?.observed, position))
 }
 
 const fn has_entries(message: &Observed) -> bool {
@@ -202,9 +204,9 @@ pub(super) fn checkpoints_stand_still(context: &mut MutationContext<'_>) -> Opti
     let (first, (ended, _)) = (*seen.first()?.1, seen.pop()?);
     seen.into_iter().for_each(|(_, size)| *size = first);
     let reading = RunIndex::of(context.case);
-    let spans = stable_spans(&reading);
+    let (spans, deadline) = (stable_spans(&reading), coverage_deadline(&reading));
     let is_overdue = reading.batches.iter().any(|batch| {
-        let due = batch.acknowledged.plus_ms(reading.case.bounds.covered_ms);
+        let due = deadline(batch.acknowledged);
         let is_stable = spans.iter().any(|span| span.0 <= batch.acknowledged && due <= span.1);
         is_stable && due < ended && batch.acknowledgements().any(|(_, index, _)| index >= first)
     });
