@@ -76,7 +76,7 @@ pub fn read_node(data_dir: &Path) -> Result<NodeState, OfflineError> {
     })
 }
 
-fn read_signed(path: &Path) -> Result<Option<(u64, Digest)>, OfflineError> {
+pub(crate) fn read_signed(path: &Path) -> Result<Option<(u64, Digest)>, OfflineError> {
     let what = "the file of what was signed last";
     if !path.exists() {
         return Ok(None);

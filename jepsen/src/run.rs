@@ -192,10 +192,13 @@ async fn recover(
 ) -> Result<u64> {
     control.clear()?;
     NodeLane { fleet, observer: observer.clone() }.recover().await?;
-    let (recorder, nodes, healed) = (fleet.recorder().clone(), fleet.nodes(), Instant::now());
+    fleet.look().await?;
+    let (recorder, nodes, verifying, healed) = (fleet.recorder().clone(), fleet.nodes(), fleet.verifying(), Instant::now());
     recorder.mark(Mark::Healed).await;
-    let caught_up = catch_up(fleet, observer).await?.then(|| u64::try_from(healed.elapsed().as_millis()).unwrap_or(u64::MAX));
-    fleet.hold(WORKS_ON.saturating_sub(healed.elapsed())).await?;
+    let size = catch_up(fleet, observer).await?;
+    let caught_up = size.map(|_| u64::try_from(healed.elapsed().as_millis()).unwrap_or(u64::MAX));
+    let resumed = await_cosigners(fleet, &verifying, size.unwrap_or_default()).await?.unwrap_or(healed);
+    fleet.hold(WORKS_ON.saturating_sub(resumed.elapsed())).await?;
     if let Some(relay) = relay {
         relay.finish().await;
     }
@@ -207,8 +210,8 @@ async fn recover(
     caught_up.context("the healed nodes did not catch up while they worked")
 }
 
-/// Waits until every node has what any has now, and records the snapshots that this takes. Returns whether it came in time.
-async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<bool> {
+/// Waits until every node has what any has now, and records the snapshots that this takes. Returns that size, if it came in time.
+async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<Option<u64>> {
     let (observer, nodes) = (observer.clone(), fleet.nodes());
     let waiting = tokio::spawn(async move { observer.caught_up(&nodes, AGREED_WITHIN).await });
     let mut databases: Vec<_> = fleet.places().into_iter().map(|place| (place, fleet.database(place))).collect();
@@ -225,9 +228,33 @@ async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<bool>
             }
         }
     }
-    let Some(size) = waiting.await? else { return Ok(false) };
+    let Some(size) = waiting.await? else { return Ok(None) };
     fleet.recorder().mark(Mark::CaughtUp { size }).await;
-    Ok(true)
+    Ok(Some(size))
+}
+
+/// If the nodes that verify a snapshot, now or `earlier`, leave no majority to cosign, waits until there is one and returns when.
+///
+/// Gives up after twice the bound. Nothing is marked then, so the missing checkpoints have no excuse.
+async fn await_cosigners(fleet: &mut Fleet, earlier: &BTreeSet<u64>, size: u64) -> Result<Option<Instant>> {
+    let nodes = fleet.stations.len();
+    let leaves_majority = |verifying: usize| 2 * verifying < nodes;
+    fleet.look().await?;
+    let verifying = earlier | &fleet.verifying();
+    if leaves_majority(verifying.len()) {
+        return Ok(None);
+    }
+    eprintln!("  no checkpoint until enough of the nodes {verifying:?} have verified their snapshots, of up to {size} entries");
+    let (began, limit) = (Instant::now(), Duration::from_millis(2 * Bounds::default().verified_ms(size)));
+    while !leaves_majority(fleet.verifying().len()) {
+        if began.elapsed() > limit {
+            return Ok(None);
+        }
+        fleet.hold(POLL_INTERVAL).await?;
+    }
+    eprintln!("  a majority cosigns again after {} ms", began.elapsed().as_millis());
+    fleet.recorder().mark(Mark::SnapshotsVerified).await;
+    Ok(Some(Instant::now()))
 }
 
 /// Stops every node in order: what it has not flushed is on the disk afterwards.

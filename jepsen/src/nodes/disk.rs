@@ -98,7 +98,7 @@ impl Disk {
     /// # Errors
     /// [`DiskError`].
     pub fn mount(&mut self) -> Result<(), DiskError> {
-        program::run("mount", &["-o", "loop,commit=60,errors=remount-ro", &text(&self.image), &text(&self.at)])?;
+        program::run("mount", &["-o", "loop,noatime,commit=60,errors=remount-ro", &text(&self.image), &text(&self.at)])?;
         self.mounted = true;
         Ok(())
     }

@@ -3,9 +3,9 @@
 mod logs;
 mod preparation;
 pub(crate) mod replacement;
+mod snapshots;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
     time::Duration,
@@ -18,7 +18,7 @@ use proofline_verifier::Policy;
 use tokio::time::Instant;
 
 pub use self::preparation::{FleetPlan, WallClocks};
-use super::{Clock, Disk, NodeProcess, Place, fleet::replacement::Replacement};
+use super::{Clock, Disk, NodeProcess, Place, fleet::replacement::Replacement, fleet::snapshots::SnapshotWatch};
 use crate::{
     history::{Mark, NodeId, Recorder},
     network::Namespace,
@@ -70,6 +70,7 @@ pub struct NodeHost {
     pub(super) replacing: Option<Replacement>,
     /// How the last process ended; `None` when a signal ended it, or none ran.
     pub last_code: Option<i32>,
+    snapshots: SnapshotWatch,
 }
 
 /// A node ended in a way that no fault explains: by itself, or not in order when it was asked to stop.
@@ -335,13 +336,14 @@ impl Fleet {
         Ok(())
     }
 
-    /// Looks at every process: whether it ended, and now and then how much memory it holds.
+    /// Looks at every process: whether it ended or installed a snapshot, and now and then how much memory it holds.
     ///
     /// # Errors
     /// When a process cannot be looked at.
     pub async fn look(&mut self) -> Result<()> {
         for slot in self.places() {
             let station = self.at(slot)?;
+            station.watch_snapshots();
             let status = station.process.as_mut().map(NodeProcess::status).transpose()?.flatten();
             if let Some(status) = status {
                 station.process = None;
@@ -400,14 +402,6 @@ impl Fleet {
     #[must_use]
     pub fn entries_until_cut(&self) -> u64 {
         self.snapshot_entries * 5 / 2
-    }
-
-    /// Returns which database of the replicated state the node in a slot uses: an installed snapshot brings another one.
-    #[must_use]
-    pub fn database(&self, slot: Place) -> Option<u64> {
-        let station = self.stations.get(slot.0)?;
-        let bytes = fs::read(station.disk.path().join("state/CURRENT")).ok()?;
-        serde_json::from_slice::<serde_json::Value>(&bytes).ok()?.get("database")?.as_u64()
     }
 }
 

@@ -10,8 +10,9 @@ use super::{
     availability::stable_spans,
     parallel,
     run_index::RunIndex,
+    safety::healed,
 };
-use crate::history::{Action, Answer, CheckpointSeen, Digest, Moment, NodeId, Operation};
+use crate::history::{Action, Answer, CheckpointSeen, Digest, Mark, Moment, NodeId, Operation};
 
 /// Proofs of which altered copies are tried, too.
 const ALTERED_MAX: usize = 64;
@@ -127,8 +128,33 @@ pub(super) fn progress(reading: &RunIndex<'_>) -> Judgement {
             Anomaly::new("forgot-what-was-signed", "no node remembers to have signed so much").at(served).on([node.node])
         });
     }
+    check_verification(reading, &mut found);
     check_coverage(reading, &mut found);
     found.judgement()
+}
+
+fn snapshots_verified(reading: &RunIndex<'_>) -> Option<Moment> {
+    reading.case.history.marks.iter().find(|marked| marked.what == Mark::SnapshotsVerified).map(|marked| marked.at)
+}
+
+/// Nodes that hold up the checkpoints verify their snapshots in a time that is proportional to the log.
+fn check_verification(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
+    let Some(verified) = snapshots_verified(reading) else { return };
+    let began = reading.case.history.marks.iter().filter(|marked| matches!(marked.what, Mark::Healed | Mark::CaughtUp { .. }));
+    let took = verified.ms_since(began.map(|marked| marked.at).filter(|at| *at <= verified).max().unwrap_or_default());
+    let size = reading.size();
+    found.check(took <= reading.case.bounds.verified_ms(size), || {
+        Anomaly::new("late-verification", format!("{took} ms for {size} entries"))
+    });
+}
+
+/// Returns the function that gives the time by which a checkpoint must cover an acknowledgement.
+pub(super) fn coverage_deadline(reading: &RunIndex<'_>) -> impl Fn(Moment) -> Moment + use<> {
+    let (stall, covered_ms) = (healed(reading).zip(snapshots_verified(reading)), reading.case.bounds.covered_ms);
+    move |acknowledged| match stall {
+        Some((healed, verified)) if (healed..verified).contains(&acknowledged) => verified.plus_ms(covered_ms),
+        Some(_) | None => acknowledged.plus_ms(covered_ms),
+    }
 }
 
 /// While the cluster is stable, what was acknowledged is soon covered by some node's checkpoint.
@@ -145,9 +171,9 @@ fn check_coverage(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
         *size = largest;
     }
     let Some((last, _)) = seen.last().copied() else { return };
-    let spans = stable_spans(reading);
+    let (spans, deadline) = (stable_spans(reading), coverage_deadline(reading));
     for batch in reading.batches.iter().filter(|batch| batch.acknowledged != Moment::NEVER) {
-        let until = batch.acknowledged.plus_ms(reading.case.bounds.covered_ms);
+        let until = deadline(batch.acknowledged);
         if until > last || !spans.iter().any(|span| span.0 <= batch.acknowledged && until <= span.1) {
             continue;
         }
@@ -156,7 +182,7 @@ fn check_coverage(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
             let end = first + (receipts.len() as u64).max(1);
             found.check(covered >= end, || {
                 let detail =
-                    format!("{} ms after it was acknowledged the largest checkpoint covers {covered}", reading.case.bounds.covered_ms);
+                    format!("{} ms after it was acknowledged the largest checkpoint covers {covered}", until.ms_since(batch.acknowledged));
                 Anomaly::new("not-covered-in-time", detail).at(end - 1).by([operation.id])
             });
         }

@@ -235,6 +235,8 @@ pub enum Mark {
         /// Entries.
         size: u64,
     },
+    /// A majority can cosign again. Since everything was healed, too many nodes were verifying the snapshots that they had installed.
+    SnapshotsVerified,
     /// All nodes that should run had the same applied size and state digest.
     Recovered {
         /// Entries.

@@ -194,3 +194,29 @@ fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery()
     assert_eq!(anomalies(Some(9_000), 8_000), ["late-recovery"]);
     assert_eq!(anomalies(Some(31_000), 32_000), ["late-snapshot"]);
 }
+
+#[test]
+fn only_a_timely_verification_of_snapshots_excuses_late_checkpoints() {
+    // Healed at the first acknowledgement. Nobody sees a checkpoint with an event for 8 s, and from then on all are current.
+    let anomalies = |verified_ms: Option<u64>, verified_per_s: u64| {
+        let SyntheticRun { mut case, .. } = synthesise(1, 2 * STEPS).unwrap();
+        let history = &mut case.history;
+        let is_acknowledged = |it: &&Operation| matches!(it.answer(), Some(Answer::Appended { .. }));
+        let healed = history.operations.iter().filter(is_acknowledged).map(|it| it.returned).min().unwrap();
+        let is_checkpoint = |it: &Operation| matches!(it.answer(), Some(Answer::Checkpoint(_)));
+        let resumed = healed.plus_ms(8_000);
+        history.operations.retain(|it| !(is_checkpoint(it) && (healed..resumed).contains(&it.returned)));
+        history.marks = vec![TimedMark { at: healed, what: Mark::Healed }];
+        history.marks.extend(verified_ms.map(|ms| TimedMark { at: healed.plus_ms(ms), what: Mark::SnapshotsVerified }));
+        case.bounds.verified_per_s = verified_per_s;
+        match judge_one(&case, Predicate::CheckpointProgress) {
+            Judgement::True => BTreeSet::new(),
+            Judgement::False { anomalies, .. } => anomalies.iter().map(|anomaly| anomaly.name).collect(),
+            Judgement::Unknown(why) => panic!("{why:?}"),
+        }
+    };
+    assert_eq!(anomalies(None, 1), ["not-covered-in-time"].into());
+    assert_eq!(anomalies(Some(7_000), 1), [].into());
+    assert_eq!(anomalies(Some(1_000), 1), ["not-covered-in-time"].into());
+    assert_eq!(anomalies(Some(7_000), 1_000_000), ["late-verification"].into());
+}

@@ -7,7 +7,7 @@ use proofline_cluster::{Binaries, Plan, PlannedNode, Tls};
 use proofline_verifier::Policy;
 use tokio::time::Instant;
 
-use super::{Fleet, NodeHost, planned};
+use super::{Fleet, NodeHost, planned, snapshots::SnapshotWatch};
 use crate::{
     history::Recorder,
     network::Namespace,
@@ -99,8 +99,18 @@ impl Fleet {
             WallClocks::Machine => None,
             WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(slot.0.to_string()))?),
         };
-        let station =
-            NodeHost { slot, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
+        let station = NodeHost {
+            slot,
+            node,
+            disk,
+            clock,
+            namespace,
+            process: None,
+            expected: Vec::new(),
+            replacing: None,
+            last_code: None,
+            snapshots: SnapshotWatch::default(),
+        };
         self.configure(&station.node)?;
         Ok(station)
     }
