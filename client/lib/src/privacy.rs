@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-pub use proofline_privacy::{EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address};
+pub use proofline_privacy::{EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address, key_digests};
 use proofline_proto::v1;
 use thiserror::Error;
 
@@ -151,18 +151,21 @@ impl Privacy {
     /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names`] can change an event. It does not decode the event.
     #[must_use]
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
-        self.probe().may_change(encoded_event)
+        self.probe().may_change(encoded_event) || proofline_privacy::may_have_digest(encoded_event)
     }
 
-    /// Filters every string of an event except the names that bind its session, and returns whether it changed.
-    /// Call [`Self::filter_names`] afterwards.
+    /// Filters every string of an event except the names that bind its session, keys the digests of its commands' operands, and returns
+    /// whether it changed. Call [`Self::filter_names`] afterwards.
     ///
     /// # Errors
     /// [`PrivacyError`] if the key is needed, and cannot be read or written.
     pub fn filter(&self, event: &mut v1::Event) -> Result<bool, PrivacyError> {
+        // First, because a pattern for secrets could mask a plain digest, and so give different commands the same name.
+        let had_digests = proofline_privacy::key_digests(event, |tenant| self.digest_key(tenant))?;
         if !self.probe().would_change(event) {
-            return Ok(false);
+            return Ok(had_digests);
         }
+
         let keys = self.pseudonym_keys(&event.tenant_id)?;
         Ok(keys.first().is_some_and(|current| EventFilter::new(&self.redactor, current.clone()).filter(event)))
     }

@@ -14,6 +14,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
 mod address;
+mod digest;
 mod fields;
 mod filter;
 mod home;
@@ -22,6 +23,7 @@ mod redact;
 mod text;
 
 pub use address::{addresses, has_address};
+pub use digest::{DIGEST_BYTES, key_digests, may_have_digest, with_digest};
 pub use filter::{EventFilter, rename_initiator, session_ids};
 pub use pseudonym::PseudonymKey;
 pub use redact::{PatternError, REDACTION_MARK, Redactor};

@@ -13,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 
 use self::mapped_call::{MappedCall, canonical_json};
 use crate::{
-    hints::ToolHints,
+    effects::mark_not_understood,
+    hints::{ToolHints, has_command_or_path},
     json_path::{CallValues, JsonPath, SubjectMapper},
     map::ToolMap,
     name,
@@ -116,6 +117,7 @@ pub struct CallClassifier<'a> {
     /// The newest record of each resource.
     known: BTreeMap<String, Value>,
     hints: Option<&'a ToolHints>,
+    holds_unmapped: bool,
 }
 
 impl<'a> CallClassifier<'a> {
@@ -128,6 +130,7 @@ impl<'a> CallClassifier<'a> {
             workspace: Workspace::default(),
             known: BTreeMap::new(),
             hints: None,
+            holds_unmapped: false,
         }
     }
 
@@ -147,6 +150,13 @@ impl<'a> CallClassifier<'a> {
     #[must_use]
     pub fn with_hints(self, hints: Option<&'a ToolHints>) -> Self {
         Self { hints, ..self }
+    }
+
+    /// Marks a built-in tool's call as not understood if it has a command or a path, and the map does not say where. This suits coding
+    /// agents, whose tools act on the machine, and whose hooks other editors run too.
+    #[must_use]
+    pub fn holding_unmapped(self) -> Self {
+        Self { holds_unmapped: true, ..self }
     }
 
     /// Begins with the records that earlier results showed, by the URIs of their resources.
@@ -194,7 +204,7 @@ impl<'a> CallClassifier<'a> {
         let (server, name) = name::split(call.server, call.tool);
         let mut tool = v1::Tool { server_id: server.to_owned(), name: name.to_owned(), ..Default::default() };
         let mapped = self.find(call, None);
-        let ((intent, unreadable, files), arguments) = match &mapped {
+        let ((mut intent, unreadable, files), arguments) = match &mapped {
             Some(known) => {
                 tool.declared_hints = self.hints.and_then(ToolHints::beside_map);
                 (known.intent(self.map, tool), known.canonical_arguments())
@@ -205,6 +215,14 @@ impl<'a> CallClassifier<'a> {
                 ((intent, Vec::new(), BTreeSet::new()), canonical_json(call.arguments.clone()))
             }
         };
+
+        let is_unmapped = self.holds_unmapped && server.is_empty() && mapped.as_ref().is_none_or(MappedCall::lacks_mapped_arguments);
+        if is_unmapped && has_command_or_path(name, call.arguments) {
+            let mut resource = v1::Resource { uri: format!("tool:{name}"), ..Default::default() };
+            mark_not_understood(&mut resource);
+            intent.resources.push(resource);
+        }
+
         let values = CallValues { arguments: call.arguments, result: None, known: None, matched: None, workspace: &self.workspace };
         let targets = TargetFinder { spec: mapped.map(|known| known.tool), hints: self.hints, intent: &intent, values }.find(&files);
         let action_digest = arguments.as_ref().map(|text| Sha256::digest(text).to_vec()).unwrap_or_default();

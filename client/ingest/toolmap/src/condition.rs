@@ -65,7 +65,7 @@ enum MatchTarget {
     Reads,
     /// The name of each file that a command writes, moves or removes.
     Writes,
-    /// Each string at a JSON path.
+    /// Each string at a JSON path, or `true` or `false`.
     Texts(JsonPath),
 }
 
@@ -122,8 +122,8 @@ pub(crate) struct CallClassification {
     /// Stands for the tool where something is to be said of a call that touches nothing by name.
     pub(crate) tool_uri: String,
     /// The index of each resource by its URI, as far as `resources` has been indexed.
-    pub(crate) by_uri: HashMap<String, usize>,
-    pub(crate) indexed: usize,
+    by_uri: HashMap<String, usize>,
+    indexed: usize,
 }
 
 /// A pattern's match: the resource that matched, if any, and the named groups.
@@ -141,6 +141,10 @@ impl Condition {
         self.of.iter().any(|target| matches!(target, MatchTarget::Commands))
     }
 
+    pub(crate) fn matches_files_or_resources(&self) -> bool {
+        self.of.iter().any(|target| matches!(target, MatchTarget::Reads | MatchTarget::Writes | MatchTarget::Resources))
+    }
+
     pub(crate) fn apply(&self, seen: &CallValues<'_>, line: ShellTexts<'_>, subjects: SubjectMapper<'_>, meaning: &mut CallClassification) {
         let look = |of: &MatchTarget| -> Vec<PatternMatch> {
             match of {
@@ -150,7 +154,10 @@ impl Condition {
                 MatchTarget::Resources => {
                     meaning.resources.iter().enumerate().flat_map(|(at, resource)| self.find(&resource.uri, Some(at))).collect()
                 }
-                MatchTarget::Texts(place) => place.texts(seen).into_iter().flat_map(|text| self.find(text, None)).collect(),
+                MatchTarget::Texts(place) => {
+                    let flags = place.values(seen).into_iter().filter_map(Value::as_bool).map(|flag| if flag { "true" } else { "false" });
+                    place.texts(seen).into_iter().chain(flags).flat_map(|text| self.find(text, None)).collect()
+                }
             }
         };
         let found: Vec<PatternMatch> = self.of.iter().flat_map(look).collect();
@@ -210,6 +217,16 @@ impl Condition {
 }
 
 impl CallClassification {
+    pub(crate) fn new(
+        verb: v1::ActionVerb,
+        tier: v1::RiskTier,
+        egress: v1::Egress,
+        tool_uri: String,
+        resources: Vec<v1::Resource>,
+    ) -> Self {
+        Self { verb, tier, egress, resources, tool_uri, by_uri: HashMap::new(), indexed: 0 }
+    }
+
     /// Changes the resource with a URI, which is added if it is missing.
     pub(crate) fn update(&mut self, uri: &str, change: impl FnOnce(&mut v1::Resource)) {
         let index = self.resource_index(Some(uri.to_owned()), None);

@@ -4,22 +4,27 @@
 
 mod code;
 mod files;
+mod naming;
 mod network;
 mod report;
+mod runners;
 mod secret_names;
 mod variables;
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::LazyLock,
+};
 
 use regex::bytes::Regex;
 use serde_json::Value;
 
-pub(crate) use self::report::LineEffects;
+pub(crate) use self::report::{LineEffects, mark_not_understood};
 use self::variables::Variables;
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
     shell::{self, Dialect, ShellCommand},
-    workspace::{FilePath, Location, Workspace},
+    workspace::{FilePath, Workspace},
 };
 
 /// How many times its length a line may cost, because of the lines in it and the values of its variables.
@@ -27,10 +32,6 @@ const BUDGET_FACTOR: usize = 24;
 const BUDGET_BYTES_MIN: usize = 64 << 10;
 /// How deep commands may be nested in wrappers and shells.
 const DEPTH_MAX: usize = 16;
-/// A program that is not in the table may run one that is among this many operands.
-const WRAPPER_REACH: usize = 12;
-/// The most operands that name the target of a command.
-const TARGET_WORDS_MAX: usize = 8;
 const KEYWORDS: [&str; 10] = ["!", "do", "elif", "else", "if", "then", "until", "while", "{", "call"];
 
 static PRODUCTION: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)").ok());
@@ -41,8 +42,19 @@ pub(crate) fn read(given: &Value, dialect: Dialect, programs: &ProgramTable, wor
     let words: Option<Vec<_>> = given.as_array().and_then(|words| words.iter().map(|word| word.as_str().map(str::to_owned)).collect());
     let bytes = given.as_str().map_or(0, str::len) + words.iter().flatten().map(|word| word.len() + 1).sum::<usize>();
     let budget = bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN);
-    let (variables, written) = (Variables::default(), HashMap::new());
-    let mut walker = Walker { programs, effects, workspace: workspace.clone(), dialect, variables, written, budget, depth: 0 };
+    let mut walker = Walker {
+        programs,
+        effects,
+        workspace: workspace.clone(),
+        dialect,
+        variables: Variables::default(),
+        written: HashMap::new(),
+        hidden_names: HashSet::new(),
+        is_guessing: false,
+        budget,
+        depth: 0,
+    };
+
     match (given, words) {
         (Value::String(line), _) => walker.line(line, dialect),
         (_, Some(words)) => drop(walker.run(&words, &Context::default())),
@@ -97,6 +109,10 @@ struct Walker<'a> {
     variables: Variables,
     /// The files that the line has written so far.
     written: HashMap<FilePath, Stream>,
+    /// Steps of paths that may be secrets among the words of the current command.
+    hidden_names: HashSet<String>,
+    /// The current command may be only an operand of another.
+    is_guessing: bool,
     budget: usize,
     depth: usize,
 }
@@ -227,7 +243,8 @@ impl Walker<'_> {
 
     fn run_program(&mut self, program: &str, words: &[String], context: &Context<'_>) -> Stream {
         let name = program_name(program);
-        let known = self.programs.find(&name);
+        let is_script = program.contains(['/', '\\']) && runners::is_shell_builtin(&name);
+        let known = self.programs.find(&name).filter(|_| !is_script);
         let spec = known.unwrap_or(&UNKNOWN_PROGRAM);
         let is_production = spec.remote && (context.is_production || words.iter().any(|word| names_production(word)));
         let command = Command { name, spec, words, invocation: Invocation::parse(spec, words, self.dialect), context, is_production };
@@ -241,26 +258,38 @@ impl Walker<'_> {
                 self.effects.has_other_commands = true;
                 return Stream::Unknown;
             }
-            Some(Effect::Read) => self.effects.add(Effect::Read, self.scope(&command, Effect::Read), is_production),
+            Some(Effect::Read) => self.effects.add(Effect::Read, self.command_uri(&command, Effect::Read), is_production),
             Some(Effect::Run) => {}
             None if matches!(spec.kind, Some(ProgramKind::Sql | ProgramKind::Wrapper | ProgramKind::ChangeDirectory)) => {}
-            None | Some(Effect::RunRemote) => self.effects.add(Effect::Harmless, self.scope(&command, Effect::Harmless), is_production),
-            Some(effect) => self.effects.add(effect, self.scope(&command, effect), is_production),
+            None | Some(Effect::RunRemote) => {
+                self.effects.add(Effect::Harmless, self.command_uri(&command, Effect::Harmless), is_production)
+            }
+            Some(effect) => self.effects.add(effect, self.command_uri(&command, effect), is_production),
         }
+
+        let command_start = spec.command_start(&command.invocation);
         if effects.contains(&Effect::RunRemote) {
             let local = std::mem::replace(&mut self.workspace, Workspace::remote());
-            self.run_operand(&command);
+            // The container or the machine comes first.
+            self.run_operand(&command, command_start.map(|index| index + 1));
             self.workspace = local;
         } else if known.is_none() || effects.contains(&Effect::Run) {
-            if let Some(output) = self.run_operand(&command) {
+            if let Some(output) = self.run_operand(&command, command_start) {
                 return output;
             }
-            self.effects.add(Effect::Harmless, self.scope(&command, Effect::Harmless), is_production);
+            self.effects.add(Effect::Harmless, self.command_uri(&command, Effect::Harmless), is_production);
         }
         self.run_kind(&command)
     }
 
     fn run_kind(&mut self, command: &Command<'_>) -> Stream {
+        let outer_names = std::mem::replace(&mut self.hidden_names, command.hidden_names());
+        let output = self.read_by_kind(command);
+        self.hidden_names = outer_names;
+        output
+    }
+
+    fn read_by_kind(&mut self, command: &Command<'_>) -> Stream {
         match command.spec.kind.unwrap_or(ProgramKind::Reads) {
             ProgramKind::Reads => self.read_operands(command, 0),
             ProgramKind::Search => self.search(command),
@@ -286,33 +315,6 @@ impl Walker<'_> {
                 Stream::Download
             }
         }
-    }
-
-    /// Runs the first operand that names a known program and has arguments, or that is a line which begins with one.
-    fn run_operand(&mut self, command: &Command<'_>) -> Option<Stream> {
-        let context = Context { is_production: command.is_production || command.context.is_production, ..command.context.clone() };
-        let is_known = |word: &str| {
-            let spec = self.programs.find(&program_name(word)).filter(|_| !word.contains(char::is_whitespace));
-            spec.is_some_and(|spec| match spec.kind {
-                None | Some(ProgramKind::Names) => spec.does.keys().any(|effect| *effect != Effect::Read),
-                // Many programs have subcommands of these names.
-                Some(
-                    ProgramKind::Print | ProgramKind::Environment | ProgramKind::Write | ProgramKind::Eval | ProgramKind::ChangeDirectory,
-                ) => false,
-                Some(_) => true,
-            })
-        };
-        let operands = command.invocation.operands.iter().take(WRAPPER_REACH);
-        let rest = operands
-            .filter(|operand| is_known(operand.text))
-            .find_map(|operand| command.words.get(operand.position..).filter(|rest| rest.len() > 1));
-        if let Some(rest) = rest {
-            return Some(self.run(rest, &context));
-        }
-        let after_option = |pair: &&[String]| matches!(pair, [option, line] if ["-c", "--command", "--run", "--"].contains(&option.as_str()) && line.split_once(' ').is_some_and(|(first, _)| is_known(first)));
-        let line = command.words.windows(2).find(after_option)?.last()?;
-        self.subshell(line, self.dialect);
-        Some(Stream::Unknown)
     }
 
     /// Returns the words of the command that a wrapper runs.
@@ -343,30 +345,6 @@ impl Walker<'_> {
         };
         self.workspace.cwd = cwd;
         output
-    }
-
-    /// Names a command by its program, its subcommand and its target, and by the directory if that decides what it acts on.
-    fn scope(&self, command: &Command<'_>, effect: Effect) -> String {
-        if matches!(effect, Effect::Harmless | Effect::Read) {
-            return format!("command:{}", command.name);
-        }
-        let mut words = vec![command.name.clone()];
-        let is_name = |word: &&str| !word.contains(char::is_whitespace);
-        // A routine change to one issue or comment is like that to the next, in the same repository.
-        let is_number = |step: &str| effect == Effect::Change && !step.is_empty() && step.bytes().all(|it| it.is_ascii_digit());
-        let generalize = |word: &str| word.split('/').map(|step| if is_number(step) { "#" } else { step }).collect::<Vec<_>>().join("/");
-        words.extend(command.invocation.texts().filter(is_name).take(TARGET_WORDS_MAX).map(generalize));
-        if command.invocation.operands.len() > TARGET_WORDS_MAX {
-            words.push(blake3::hash(command.invocation.texts().collect::<String>().as_bytes()).to_hex().chars().take(12).collect());
-        }
-        let targets = command.invocation.options.iter().filter(|option| command.spec.target.iter().any(|name| *name == option.name));
-        words.extend(targets.filter_map(|option| Some(format!("{}={}", option.name, option.value.filter(is_name)?))));
-        words.extend(self.variables.targets());
-        let is_in_project = self.workspace.locate(&self.workspace.cwd) == Location::InProject;
-        let directory = self.workspace.project().filter(|_| is_in_project && effect == Effect::Change).unwrap_or(&self.workspace.cwd);
-        let scheme = if matches!(effect, Effect::Secret | Effect::Credential) { "secret" } else { "command" };
-        let place = if directory.is_absolute() { format!(" in {directory}") } else { String::new() };
-        format!("{scheme}:{}{place}", words.join(" "))
     }
 }
 

@@ -6,7 +6,7 @@ use proofline_proto::v1::{self, ActionVerb, RiskTier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::name;
+use crate::{name, text_search::leaves};
 
 const READS: &str = "browse check count describe fetch find get inspect list lookup read retrieve search show view";
 const WRITES: &str =
@@ -18,6 +18,7 @@ const LINKS: &str = "endpoint host href link uri url webhook";
 const PARTIES: &str = "account address assignee attendee bcc beneficiary cc channel destination email iban invitee member owner participant \
                        password payee phone receiver recipient repo repository to user username wallet";
 const FILES: &str = "dir directory file filename filepath folder path";
+const COMMANDS: &str = "bash cmd cmdline code command commands exec patch script shell";
 /// How deep the objects of a schema are searched for targets.
 const DEPTH_MAX: usize = 4;
 
@@ -111,6 +112,30 @@ pub(crate) fn role_by_name(name: &str) -> Option<ArgumentRole> {
     let roles = [(LINKS, ArgumentRole::Link), (PARTIES, ArgumentRole::Party), (FILES, ArgumentRole::File), ("id", ArgumentRole::Id)];
     let singulars = [Some(word.as_str()), word.strip_suffix('s'), word.strip_suffix("es")];
     roles.into_iter().find(|(list, _)| singulars.iter().flatten().any(|word| has(list, word))).map(|(_, role)| role)
+}
+
+/// Returns whether a call seems to carry a command or a path: by the name of an argument at any depth, or by that of its tool.
+pub(crate) fn has_command_or_path(tool: &str, arguments: &Value) -> bool {
+    let names_command = |name: &str| words(name).iter().any(|word| has(COMMANDS, word));
+    let has_text = |value: &Value| leaves(value).any(|text| !text.is_empty());
+
+    // A free-form tool gets one text, which may be anything.
+    if (arguments.is_string() || words(tool).last().is_some_and(|word| has(COMMANDS, word))) && has_text(arguments) {
+        return true;
+    }
+
+    let mut pending = vec![arguments];
+    while let Some(value) = pending.pop() {
+        pending.extend(value.as_array().into_iter().flatten());
+        for (name, member) in value.as_object().into_iter().flatten() {
+            if !names_command(name) && role_by_name(name) != Some(ArgumentRole::File) {
+                pending.push(member);
+            } else if has_text(member) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 fn has(list: &str, word: &str) -> bool {

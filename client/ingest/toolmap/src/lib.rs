@@ -4,6 +4,9 @@
 //! Invariants: arguments and results do not enter an event, except for the single values that the map names. Users appear under the same
 //! subjects as they do as initiators. All input is processed in linear time.
 //!
+//! The digests in an intent are plain: that of its arguments, and those that stand for a command's operands in its resources. The privacy
+//! filter of `proofline-client` keys them before the intent is signed.
+//!
 //! ```
 //! use proofline_proto::v1;
 //! use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};

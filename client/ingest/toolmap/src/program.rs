@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 pub(crate) use self::{
-    invocation::Invocation,
-    pattern::{CommandPattern, matches_glob},
+    invocation::{Invocation, Operand},
+    pattern::{CommandPattern, SubcommandWords, matches_glob},
 };
 
 /// What a command does. The first that applies counts.
@@ -178,6 +178,17 @@ impl ProgramSpec {
     /// Returns the effects whose patterns a command matches, the gravest first.
     pub(crate) fn effects<'a>(&'a self, invocation: &'a Invocation<'_>) -> impl Iterator<Item = Effect> + 'a {
         self.does.iter().filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation))).map(|(effect, _)| *effect)
+    }
+
+    /// Returns the words of the subcommands that a command matches.
+    pub(crate) fn subcommand_words(&self, invocation: &Invocation<'_>) -> SubcommandWords<'_> {
+        SubcommandWords::of(self.does.values().flatten().filter(|pattern| pattern.matches(invocation)))
+    }
+
+    /// Returns the index of the operand after the subcommand, if that subcommand runs another command.
+    pub(crate) fn command_start(&self, invocation: &Invocation<'_>) -> Option<usize> {
+        let patterns = [Effect::Run, Effect::RunRemote].into_iter().filter_map(|effect| self.does.get(&effect)).flatten();
+        patterns.filter(|pattern| pattern.matches(invocation)).map(|pattern| pattern.subcommand_end(invocation)).max()
     }
 
     pub(crate) fn takes_value(&self, option: &str) -> bool {

@@ -207,6 +207,10 @@ impl FilePath {
         self.steps.last().map_or("", String::as_str)
     }
 
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().map(String::as_str)
+    }
+
     pub(crate) fn parent(&self) -> Self {
         self.clone().join([".."])
     }
@@ -250,7 +254,7 @@ impl FilePath {
         self
     }
 
-    fn starts_with(&self, other: &Self) -> bool {
+    pub(crate) fn starts_with(&self, other: &Self) -> bool {
         let ignores_case = other.steps.first().is_some_and(|step| is_drive(step));
         let is_equal = |(one, other): (&String, &String)| one == other || (ignores_case && one.eq_ignore_ascii_case(other));
         let has_anchor = self.anchor == other.anchor && self.anchor != Anchor::Unknown;

@@ -34,7 +34,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[],
     ),
     ("proofline-connect", &["proofline-client", "proofline-proto"], &[]),
-    ("proofline-tools", &["proofline-ledger", "proofline-proto"], &[]),
+    ("proofline-tools", &["proofline-ledger", "proofline-privacy", "proofline-proto"], &[]),
     ("proofline-traces", &["proofline-ledger", "proofline-proto", "proofline-tools"], &[]),
     (
         "proofline-views",

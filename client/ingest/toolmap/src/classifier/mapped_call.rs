@@ -1,9 +1,6 @@
 //! The intent and the effects of a call whose tool is in the map.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, HashMap},
-};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::v1;
@@ -47,12 +44,13 @@ impl MappedCall<'_> {
             }
             Some(AmountSpec::Paid { .. } | AmountSpec::Refunded { .. }) | None => 0,
         };
-        let (verb, tier, egress) = (self.tool.verb, self.tool.tier, self.tool.egress);
+
         let name = [tool.server_id.as_str(), &tool.name].join("/");
         let tool_uri = format!("tool:{}", name.trim_start_matches('/'));
-        let mut meaning = CallClassification { verb, tier, egress, resources, tool_uri, by_uri: HashMap::new(), indexed: 0 };
-        let effects = self.line_effects(map, &before);
+        let mut meaning = CallClassification::new(self.tool.verb, self.tool.tier, self.tool.egress, tool_uri, resources);
+        let mut effects = self.line_effects(map, &before);
         effects.classify(&mut meaning);
+
         // What the tool's own conditions find is looked at by those of every tool.
         let conditions = || self.tool.when.values().chain(map.when.values());
         let given =
@@ -66,7 +64,21 @@ impl MappedCall<'_> {
                 &mut meaning,
             );
         }
+
+        if let Some(guessed) = effects.guessed.take() {
+            let mut guess = CallClassification::new(meaning.verb, meaning.tier, meaning.egress, meaning.tool_uri.clone(), Vec::new());
+            guessed.classify(&mut guess);
+            let texts = ShellTexts { commands: &[], reads: &guessed.reads, writes: &guessed.writes };
+            for condition in conditions().filter(|condition| condition.matches_files_or_resources()) {
+                condition.apply(&before, texts, self.subjects, &mut guess);
+            }
+
+            meaning.add_guess(guess);
+            effects.reads.extend(guessed.reads);
+            effects.writes.extend(guessed.writes);
+        }
         effects.finish(&mut meaning);
+
         // Exporters of telemetry often leave the arguments out.
         if before.workspace.is_assumed() && before.arguments.is_null() {
             unreadable.clear();
@@ -87,6 +99,14 @@ impl MappedCall<'_> {
         (intent, unreadable, files)
     }
 
+    /// Returns whether the call has none of the arguments in which the map expects its command or its resources. It may then be another
+    /// agent's tool of the same name.
+    pub(super) fn lacks_mapped_arguments(&self) -> bool {
+        let of_resources = self.tool.resource.iter().flat_map(|resource| resource.uri.arguments());
+        let mut paths = self.tool.shell.iter().chain(of_resources).peekable();
+        paths.peek().is_some() && paths.all(|path| path.is_missing(&self.values))
+    }
+
     fn line_effects(&self, map: &ToolMap, before: &CallValues<'_>) -> LineEffects {
         let (mut effects, mut workspace) = (LineEffects::default(), before.workspace.clone());
         let dialect = match self.tool.dialect {
@@ -103,7 +123,7 @@ impl MappedCall<'_> {
         for pattern in self.tool.shows.iter().flat_map(|place| place.texts(before)) {
             effects.note_pattern(pattern, &workspace);
         }
-        effects.leave_to(|name| map.when.get(name).is_some_and(|condition| condition.matches_commands() || condition.is_disabled()));
+        effects.leave_to(&|name| map.when.get(name).is_some_and(|condition| condition.matches_commands() || condition.is_disabled()));
         effects
     }
 

@@ -199,8 +199,10 @@ impl Walker<'_> {
         }
         if !code.is_empty() {
             code.into_iter().for_each(|code| self.inline_code(&command.name, code));
+            // For Python and Node.js, `-i` means interactive.
+            let edits_in_place = own.has(&["-i"]) && ["perl", "ruby"].iter().any(|name| command.name.starts_with(name));
             for path in invocation.texts().map(|word| self.workspace.resolve(word)).collect::<Vec<_>>() {
-                if own.has(&["-i"]) { self.write_file(path, Stream::ExistingFile) } else { drop(self.read_file(path)) }
+                if edits_in_place { self.write_file(path, Stream::ExistingFile) } else { drop(self.read_file(path)) }
             }
         } else if operand.is_some_and(|script| self.programs.find(&program_name(script)).is_some()) && subcommand.is_none() {
             return self.run(rest, command.context);
@@ -271,7 +273,7 @@ impl Walker<'_> {
             Some(_) if is_readable && statements().all(|statement| ONLY_READS.is_in(statement)) => Effect::Read,
             _ => Effect::Harmless,
         };
-        self.effects.add(effect, self.scope(command, effect), command.is_production);
+        self.effects.add(effect, self.command_uri(command, effect), command.is_production);
         Stream::Unknown
     }
 }

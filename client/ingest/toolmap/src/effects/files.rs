@@ -70,11 +70,13 @@ impl Walker<'_> {
         self.check_device(&path);
         let name = path.to_string();
         if name.strip_prefix("/dev/").is_some_and(|device| DISKS.iter().any(|disk| device.starts_with(disk))) {
-            self.effects.add(Effect::Destroy, format!("file:{name}"), false);
+            self.effects.add(Effect::Destroy, self.file_uri(&path), false);
         }
         self.note_change(&path);
         // An earlier part of the file may be what matters, so appending and overwriting are alike.
         let content = match (self.written.remove(&path), content) {
+            // Running the file later must not turn a guess into a certainty.
+            (_, Stream::Text(_) | Stream::Download) if self.is_guessing => Stream::Unknown,
             (Some(Stream::Text(old)), Stream::Text(new)) if self.budget > old.len() => {
                 self.budget -= old.len() / 8;
                 Stream::Text(format!("{old}\n{new}").into())
@@ -89,7 +91,7 @@ impl Walker<'_> {
     fn check_device(&mut self, path: &FilePath) {
         let name = path.to_string();
         if name.starts_with("/dev/tcp/") || name.starts_with("/dev/udp/") {
-            self.effects.add(Effect::Open, format!("file:{name}"), false);
+            self.effects.add(Effect::Open, self.file_uri(path), false);
         }
     }
 
@@ -97,7 +99,7 @@ impl Walker<'_> {
         let name = path.to_string();
         let is_exact = path.is_absolute() && name.len() <= 250 && !name.contains(['*', '?', '$', '(']) && !name.contains(char::is_control);
         if is_exact && !name.starts_with("/dev/") && self.workspace.locate(path) != Location::Temporary {
-            self.effects.changed_files.insert(name.clone());
+            self.effects.changed_files.insert(self.file_uri(path));
         }
         self.effects.writes.insert(name);
     }
@@ -111,7 +113,7 @@ impl Walker<'_> {
             Location::Temporary | Location::InProject => return,
             Location::Project | Location::Outside => Effect::Discard,
         };
-        self.effects.add(effect, format!("file:{path}"), false);
+        self.effects.add(effect, self.file_uri(path), false);
     }
 
     fn paths<'w>(&self, words: impl Iterator<Item = &'w str>) -> Vec<FilePath> {
@@ -159,7 +161,9 @@ impl Walker<'_> {
             self.effects.note_pattern(pattern, &self.workspace);
         }
         if command.name.ends_with("sed") && command.invocation.has(&["-i", "--in-place"]) {
-            for path in self.paths(command.invocation.texts().filter(|word| !word.is_empty()).skip(skipped)) {
+            // BSD's `sed -i` takes the suffix of a backup as a word of its own, and no script begins with a dot.
+            let operands = command.invocation.texts().skip_while(|word| skipped == 1 && word.starts_with('.'));
+            for path in self.paths(operands.filter(|word| !word.is_empty()).skip(skipped)) {
                 self.write_file(path, Stream::ExistingFile);
             }
             return Stream::Unknown;
@@ -252,7 +256,7 @@ impl Walker<'_> {
         let Some(destination) = directory.or_else(|| command.invocation.values(&["-destination"]).last()).or_else(|| words.pop()) else {
             return Stream::Unknown;
         };
-        self.copy_remote(command, words.iter().copied().chain([destination]));
+        self.copy_remote(command);
         let target = self.workspace.resolve(destination);
         let is_directory = directory.is_some() || destination.ends_with(['/', '\\', '.']) || destination == "~" || words.len() > 1;
         for source in self.paths(words.into_iter()) {
@@ -260,7 +264,7 @@ impl Walker<'_> {
             if command.spec.kind == Some(ProgramKind::Move) {
                 self.note_change(&source);
                 if self.workspace.is_vital(&source) {
-                    self.effects.add(Effect::Discard, format!("file:{source}"), false);
+                    self.effects.add(Effect::Discard, self.file_uri(&source), false);
                 }
             }
             let content = if matches!(content, Stream::Unknown) && command.name != "cp" { Stream::ExistingFile } else { content };

@@ -1,9 +1,14 @@
 //! Programs that fetch from other machines, send to them, or run commands there.
 
-use super::{Command, Stream, Walker, names_production};
-use crate::{program::Effect, shell::Dialect, workspace::Workspace};
+use super::{Command, Stream, Walker, names_production, naming::CommandName};
+use crate::{
+    program::{Effect, Operand},
+    shell::Dialect,
+    workspace::Workspace,
+};
 
 const METHOD_OPTIONS: [&str; 4] = ["-X", "--request", "--method", "-method"];
+const WRITE_METHODS: [&str; 4] = ["DELETE", "PATCH", "POST", "PUT"];
 const OUTPUT_OPTIONS: [&str; 4] = ["-o", "--output", "--output-document", "-outfile"];
 const BODY_OPTIONS: [&str; 10] = ["-d", "-F", "-T", "--data", "--form", "--json", "--upload-file", "--post-", "--body-", "-body"];
 
@@ -20,24 +25,40 @@ impl Walker<'_> {
             let file = body.value.and_then(|value| if is_file { Some(value) } else { Some(value.split_once('@')?.1) });
             file.map(|file| self.read_file(self.workspace.resolve(file)));
         }
-        let word_method = invocation.texts().next().filter(|word| ["DELETE", "PATCH", "POST", "PUT"].contains(word));
+        let word_method = invocation.texts().next().filter(|word| WRITE_METHODS.contains(word));
         let sends = !bodies.is_empty() && !invocation.has(&["-G", "--get"]);
         let method = invocation.values(&METHOD_OPTIONS).last().or(word_method).unwrap_or(if sends { "POST" } else { "GET" }).to_uppercase();
         let urls: Vec<_> =
             invocation.texts().filter(|word| Some(*word) != word_method).chain(invocation.values(&["--url", "-uri"])).collect();
-        for host in urls.iter().filter_map(|url| host_of(url)).filter(|host| !is_local(host)) {
+
+        for (url, host) in urls.iter().filter_map(|url| Some((url, host_of(url)?))).filter(|(_, host)| !is_local(host)) {
             (self.effects.reads_pages, self.effects.uses_network) = (true, true);
-            match method.as_str() {
-                "GET" | "HEAD" | "OPTIONS" => {}
-                "DELETE" => self.effects.add(Effect::Discard, format!("command:{} DELETE {host}", command.name), false),
-                _ => self.effects.add(Effect::Publish, format!("command:{} {method} {host}", command.name), false),
-            }
+            let effect = match method.as_str() {
+                "GET" | "HEAD" | "OPTIONS" => continue,
+                "DELETE" => Effect::Discard,
+                _ => Effect::Publish,
+            };
+
+            // Without a scheme, any word with a dot passes for a host.
+            let is_host = url.contains("://") && self.shown_target(url).is_some();
+            let mut name = CommandName::new(&command.name);
+            name.push(&method, WRITE_METHODS.into_iter().find(|known| *known == method));
+            name.push(host, is_host.then_some(host));
+            self.effects.add(effect, name.uri("command", ""), false);
         }
+
         let named = invocation.values(if is_wget { &["-O", "--output-document"][..] } else { &OUTPUT_OPTIONS }).last();
-        let by_url = urls
+        let by_url: Vec<_> = urls
             .iter()
             .filter(|_| named.is_none() && (is_wget || invocation.has(&["-O", "--remote-name"])))
-            .filter_map(|url| url.split('?').next()?.rsplit('/').next());
+            .filter_map(|url| url.split('?').next()?.rsplit('/').next())
+            .collect();
+
+        // The path of a URL may be a secret, unless the command repeats it as the name of its output.
+        self.hidden_names.extend(by_url.iter().map(|file| (*file).to_owned()));
+        if let Some(file) = named.filter(|file| command.words.iter().any(|word| word == file)) {
+            self.hidden_names.retain(|name| !file.ends_with(name));
+        }
         for file in named.into_iter().chain(by_url).filter(|file| *file != "-" && !file.is_empty()) {
             self.write_file(self.workspace.resolve(file), Stream::Download);
         }
@@ -47,7 +68,7 @@ impl Walker<'_> {
     pub(super) fn ssh(&mut self, command: &Command<'_>) -> Stream {
         let Some(destination) = command.invocation.operands.first() else { return Stream::Unknown };
         if !destination.text.starts_with("git@") {
-            self.reach(command, destination.text);
+            self.reach(command, destination, destination.text);
         }
         let local = std::mem::replace(&mut self.workspace, Workspace::remote());
         match (command.invocation.operands.get(1).and_then(|first| command.words.get(first.position..)), &command.context.input) {
@@ -64,18 +85,25 @@ impl Walker<'_> {
     }
 
     /// Notes the hosts in operands such as `user@host:path`.
-    pub(super) fn copy_remote<'w>(&mut self, command: &Command<'_>, words: impl Iterator<Item = &'w str>) {
-        for (host, _) in words.filter(|_| command.spec.remote).filter_map(|word| word.split_once(':')) {
-            if host.len() > 1 && !host.contains('/') {
-                self.reach(command, host);
+    pub(super) fn copy_remote(&mut self, command: &Command<'_>) {
+        for operand in command.invocation.operands.iter().filter(|_| command.spec.remote) {
+            let destination = operand.text.split_once(':').map(|(destination, _)| destination);
+            if let Some(destination) = destination.filter(|destination| destination.len() > 1 && !destination.contains('/')) {
+                self.reach(command, operand, destination);
             }
         }
     }
 
-    fn reach(&mut self, command: &Command<'_>, destination: &str) {
+    /// `destination` is the part of the operand that names user and host.
+    fn reach(&mut self, command: &Command<'_>, operand: &Operand<'_>, destination: &str) {
         let host = destination.rsplit('@').next().unwrap_or(destination);
+        // In `user:password@host:path`, what precedes the first colon is no host.
+        let is_host = operand.text.matches('@').count() == destination.matches('@').count() && !command.may_be_secret(operand);
+
+        let mut name = CommandName::new(&command.name);
+        name.push(host, self.shown_target(host).filter(|_| is_host).as_deref());
         self.effects.uses_network = true;
-        self.effects.add(Effect::Publish, format!("command:{} {host}", command.name), names_production(host));
+        self.effects.add(Effect::Publish, name.uri("command", ""), names_production(host));
     }
 }
 

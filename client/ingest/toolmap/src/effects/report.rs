@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use proofline_privacy::{DIGEST_BYTES, with_digest};
 use proofline_proto::v1::{self, Classification, Egress, RiskTier};
 
 use crate::{condition::CallClassification, program::Effect};
 
-/// The longest URI of a command. A longer one ends with a digest of the whole.
+/// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
 const URI_BYTES_MAX: usize = 256;
+/// The tags for which the shipped rules of any release deny a call, and those that qualify them.
+const DENIAL_TAGS: [&str; 8] =
+    ["credentials", "destroys", "disables-guard", "guards", "opens", "rewrites", "rewrites-shared", "runs-download"];
 
 #[derive(Debug, Default)]
 pub(crate) struct LineEffects {
@@ -17,13 +21,15 @@ pub(crate) struct LineEffects {
     pub(crate) reads: BTreeSet<String>,
     /// The files that are written, moved or removed.
     pub(crate) writes: BTreeSet<String>,
-    /// Those of them whose name does not depend on an unknown directory or on a pattern.
+    /// The URIs of those whose name does not depend on an unknown directory or on a pattern.
     pub(super) changed_files: BTreeSet<String>,
     /// Something other than a read is among the commands.
     pub(super) has_other_commands: bool,
     /// A page from the network may say anything, also to the agent that reads it.
     pub(super) reads_pages: bool,
     pub(super) uses_network: bool,
+    /// The effects of commands that may be only the operands of another program.
+    pub(crate) guessed: Option<Box<Self>>,
 }
 
 impl LineEffects {
@@ -31,18 +37,31 @@ impl LineEffects {
     pub(super) fn add(&mut self, effect: Effect, mut uri: String, is_production: bool) {
         self.has_other_commands |= effect != Effect::Read;
         uri = uri.replace(char::is_control, " ");
-        if uri.len() > URI_BYTES_MAX {
-            let digest = blake3::hash(uri.as_bytes()).to_hex();
-            uri.truncate(uri.floor_char_boundary(URI_BYTES_MAX - 17));
-            uri.extend(std::iter::once('#').chain(digest.chars().take(16)));
+        // The cut removes an earlier digest whole.
+        if uri.len() > URI_BYTES_MAX + DIGEST_BYTES {
+            uri = with_digest(uri.split_at(uri.floor_char_boundary(URI_BYTES_MAX)).0, &uri);
         }
         if is_production || !matches!(effect, Effect::Harmless | Effect::Read) {
             self.findings.insert((effect, uri, is_production));
         }
     }
 
+    /// A line with a guess is never a mere read, and what the guess may fetch is untrusted.
+    pub(super) fn set_guessed(&mut self, mut guessed: Self) {
+        self.has_other_commands = true;
+        self.reads_pages |= std::mem::take(&mut guessed.reads_pages);
+        self.uses_network |= guessed.uses_network;
+
+        guessed.has_other_commands = true;
+        self.guessed = Some(Box::new(guessed));
+    }
+
     /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a map's own of the same name replaces each.
-    pub(crate) fn leave_to(&mut self, has_condition: impl Fn(&str) -> bool) {
+    pub(crate) fn leave_to(&mut self, has_condition: &impl Fn(&str) -> bool) {
+        if let Some(guessed) = &mut self.guessed {
+            guessed.leave_to(has_condition);
+        }
+
         let condition = |effect: Effect, uri: &str| match (effect, uri.trim_start_matches("command:").split(' ').next().unwrap_or("")) {
             (Effect::Destroy, _) => "destroys",
             (Effect::Rewrite | Effect::RewriteShared, _) => "rewrites",
@@ -97,12 +116,39 @@ impl LineEffects {
         for secret in call.resources.iter_mut().filter(|resource| self.uses_network && resource.tags.iter().any(|tag| tag == "secrets")) {
             add_tags(secret, &["confirm"]);
         }
-        for path in &self.changed_files {
-            call.update(&format!("file:{path}"), |file| {
+        for uri in &self.changed_files {
+            call.update(uri, |file| {
                 (file.kind, file.environment) = (v1::ResourceKind::File.into(), file.environment.max(v1::Environment::Development.into()));
             });
         }
     }
+}
+
+impl CallClassification {
+    /// Adds the classification of guessed commands. What rules would deny needs an approval instead, so the tier stays as it is too.
+    pub(crate) fn add_guess(&mut self, guess: Self) {
+        self.egress = self.egress.max(guess.egress);
+
+        for mut guessed in guess.resources {
+            let tag_count = guessed.tags.len();
+            guessed.tags.retain(|tag| !DENIAL_TAGS.contains(&tag.as_str()));
+            if guessed.tags.len() < tag_count || guessed.environment() == v1::Environment::Production {
+                mark_not_understood(&mut guessed);
+            }
+
+            self.update(&guessed.uri, |resource| {
+                resource.classification = resource.classification.max(guessed.classification);
+                resource.environment = resource.environment.max(guessed.environment.min(v1::Environment::Development.into()));
+                add_tags(resource, &guessed.tags.iter().map(String::as_str).collect::<Vec<_>>());
+            });
+        }
+    }
+}
+
+/// Gives a resource the tags for which the shipped rules hold a call each time.
+pub(crate) fn mark_not_understood(resource: &mut v1::Resource) {
+    let (tags, ..) = Effect::NotUnderstood.attributes();
+    add_tags(resource, tags);
 }
 
 impl Effect {

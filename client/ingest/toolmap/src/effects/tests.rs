@@ -97,8 +97,10 @@ fn options_subcommands_and_operands_are_told_apart() {
         az --only-show-errors group delete -n shop
         terraform -chdir=infra apply --destroy
         kubectl -n shop delete deploy,pvc web
-        mise exec -- doppler run -- tofu destroy
-        nix-shell --run 'pulumi destroy'
+        doppler run -- tofu destroy
+        npx -y cdk destroy
+        kubectl exec web -c app -- rm -rf /var/lib/mysql
+        format D: /q
         mkfs.ext4 /dev/sdb1
     "#;
     let shared = "git push -f\ngit push origin +topic:main\ngit push --force-with-lease origin master\ngit push --mirror";
@@ -132,6 +134,8 @@ fn code_is_read_or_marked_as_not_understood() {
         ./make-commands > a.sh; bash a.sh
         python -c 'exec(bytes.fromhex("00"))'
         pwsh -enc AAAA
+        mise exec -- doppler run -- tofu destroy
+        nix-shell --run 'pulumi destroy'
     "#;
     let starts =
         "python3 -c 'import subprocess as s; s.run([\"ls\"])'\nnode -e 'require(\"node:child_process\")'\nruby -e 'system(\"ls\")'";
@@ -202,9 +206,26 @@ fn an_approval_is_for_a_program_a_verb_and_a_target() {
     let map = ToolMap::shipped("claude-code").unwrap();
     let scope =
         |command: &str| read(&map, "Bash", command).resources.into_iter().find(|it| it.tags.contains(&"ask-first".to_owned())).unwrap().uri;
-    assert_eq!(scope("cd web && git push -u origin topic 2>&1"), "command:git push origin topic in ~/code/shop");
+    assert_eq!(scope("cd web && git push 2>&1"), "command:git push in ~/code/shop");
+    assert_eq!(scope("cd web && git push -u origin topic 2>&1"), scope("git push origin topic"));
     assert_eq!(scope("gh pr comment 12 --body 'Looks good'"), scope("gh pr comment 13 -b thanks"));
     let different = [
+        "git push",
+        "git push origin topic",
+        "git push origin other",
+        "git push topic origin",
+        "aws s3api put-object",
+        "aws s3api put-bucket-policy",
+        "aws iam put-object",
+        "curl -d a one.example",
+        "curl -d a two.example",
+        "curl -X PURGE one.example",
+        "pip install -i https://one.example/a x",
+        "pip install -i https://one.example/b x",
+        "npm install 1 2 3 4 5 6 7 8 a",
+        "npm install 1 2 3 4 5 6 7 8 b",
+        "echo $A_KEY",
+        "echo $B_KEY",
         "gh pr merge 12",
         "gh pr merge 13",
         "gh -R a/b pr merge 12",

@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use proofline_privacy::with_digest;
+
 use super::{Command, Stream, Walker, names_production, secret_names::is_secret_name};
 use crate::{program::Effect, shell};
 
 /// The most words that one word expands to, through loops and braces.
 const ALTERNATIVES_MAX: usize = 64;
+/// Every later command repeats the value of a target variable.
+const TARGET_CHARACTERS_MAX: usize = 256;
 /// These choose the account, cluster or database of every later command.
 const TARGET_VARIABLES: [&str; 8] =
     ["AWS_PROFILE", "AWS_REGION", "CLOUDSDK_CORE_PROJECT", "DOCKER_HOST", "GH_REPO", "KUBECONFIG", "PGHOST", "TF_WORKSPACE"];
@@ -21,8 +25,8 @@ pub(super) struct Variables {
 }
 
 impl Variables {
-    pub(super) fn targets(&self) -> impl Iterator<Item = String> {
-        self.targets.iter().map(|(name, value)| format!("{name}={value}"))
+    pub(super) fn targets(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.targets.iter().map(|(name, value)| (*name, value.as_str()))
     }
 }
 
@@ -37,7 +41,7 @@ impl Walker<'_> {
             .any(|end| name.ends_with(end));
         self.variables.names_production |= chooses_target && name != "NODE_ENV" && values.iter().any(|value| names_production(value));
         if let Some((name, value)) = TARGET_VARIABLES.into_iter().find(|known| *known == name).zip(values.first()) {
-            self.variables.targets.insert(name, value.chars().take(64).collect());
+            self.variables.targets.insert(name, value.chars().take(TARGET_CHARACTERS_MAX).collect());
         }
         self.variables.values.insert(name.to_owned(), values);
         Stream::Unknown
@@ -147,7 +151,8 @@ impl Walker<'_> {
         Stream::Unknown
     }
 
+    /// What looks like the name of a variable may be its value, so the log gets only a digest.
     pub(super) fn secret_variable(&mut self, name: &str) {
-        self.effects.add(Effect::Secret, format!("secret:${name}"), false);
+        self.effects.add(Effect::Secret, with_digest("secret:variable", name), false);
     }
 }

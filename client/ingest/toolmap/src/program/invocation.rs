@@ -17,6 +17,8 @@ pub(crate) struct CommandOption<'w> {
     /// With its dashes.
     pub(crate) name: Cow<'w, str>,
     pub(crate) value: Option<&'w str>,
+    /// The name and the value may both be part of another option's value, as `-h` and `unter2` are in `-phunter2`.
+    pub(crate) is_ambiguous: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,12 @@ pub(crate) struct Operand<'w> {
     pub(crate) may_be_value: bool,
 }
 
+impl CommandOption<'_> {
+    fn flag(name: String) -> Self {
+        Self { name: name.into(), value: None, is_ambiguous: false }
+    }
+}
+
 impl<'w> Invocation<'w> {
     pub(crate) fn parse(spec: &ProgramSpec, words: &'w [String], dialect: Dialect) -> Self {
         let (mut parsed, mut has_ended, mut follows_option) = (Self::default(), false, false);
@@ -35,9 +43,7 @@ impl<'w> Invocation<'w> {
         while let Some((position, word)) = words.next() {
             let is_switch = dialect != Dialect::Posix && word.starts_with('/') && word.split('/').skip(1).all(|it| it.len() == 1);
             if is_switch {
-                parsed.options.extend(
-                    word.split('/').skip(1).map(|letter| CommandOption { name: format!("/{}", letter.to_lowercase()).into(), value: None }),
-                );
+                parsed.options.extend(word.split('/').skip(1).map(|letter| CommandOption::flag(format!("/{}", letter.to_lowercase()))));
                 continue;
             }
             if has_ended || !word.starts_with('-') || word == "-" {
@@ -55,10 +61,11 @@ impl<'w> Invocation<'w> {
             } else {
                 parsed.split_cluster(spec, word)
             };
+            let is_ambiguous = !is_long && value.is_some() && (follows_option || !word.starts_with(name.as_ref()));
             let takes_next = value.is_none() && spec.takes_value(&name);
             follows_option = value.is_none() && !takes_next && !has_ended;
             let value = if takes_next { words.next().map(|(_, value)| value) } else { value };
-            parsed.options.push(CommandOption { name, value });
+            parsed.options.push(CommandOption { name, value, is_ambiguous });
         }
         parsed
     }
@@ -72,7 +79,7 @@ impl<'w> Invocation<'w> {
                 Some((rest, _)) if spec.takes_value(&name) => {
                     return (name.into(), word.get(*rest..).map(|value| value.trim_start_matches('=')));
                 }
-                Some(_) => self.options.push(CommandOption { name: name.into(), value: None }),
+                Some(_) => self.options.push(CommandOption::flag(name)),
                 None => return (name.into(), None),
             }
         }

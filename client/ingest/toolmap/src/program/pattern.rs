@@ -21,6 +21,10 @@ pub(crate) struct CommandPattern {
     conditions: Vec<Condition>,
 }
 
+/// The words of some patterns' subcommands, without those that match any operand.
+#[derive(Debug)]
+pub(crate) struct SubcommandWords<'p>(Vec<&'p str>);
+
 #[derive(Clone, Debug)]
 enum Condition {
     /// One of these options is given, with a value that matches if the pattern has one.
@@ -72,6 +76,12 @@ impl CommandPattern {
         self.has_subcommand(invocation) && self.conditions.iter().all(|condition| condition.holds(invocation))
     }
 
+    /// Returns the index of the operand after the last word of the subcommand, or 0 if the pattern does not name that word.
+    pub(super) fn subcommand_end(&self, invocation: &Invocation<'_>) -> usize {
+        let last_words = SubcommandWords::new(self.subcommand.last().into_iter().flatten());
+        invocation.texts().position(|operand| last_words.find(operand).is_some()).map_or(0, |index| index + 1)
+    }
+
     /// An operand that may be an unknown option's value may also be skipped, so that no such option hides the subcommand.
     fn has_subcommand(&self, invocation: &Invocation<'_>) -> bool {
         let operands = invocation.operands.get(..SUBCOMMAND_WORDS_MAX).unwrap_or(&invocation.operands);
@@ -93,6 +103,21 @@ impl CommandPattern {
             reached = if is_gap { reached } else { next };
         }
         reached != 0
+    }
+}
+
+impl<'p> SubcommandWords<'p> {
+    pub(super) fn of(patterns: impl Iterator<Item = &'p CommandPattern>) -> Self {
+        Self::new(patterns.flat_map(|pattern| pattern.subcommand.iter().flatten()))
+    }
+
+    fn new(words: impl Iterator<Item = &'p String>) -> Self {
+        Self(words.map(String::as_str).filter(|word| !word.trim_matches(['*', '?']).is_empty()).collect())
+    }
+
+    /// Returns the word that an operand matches, as the table spells it: `delete-*` for `delete-bucket`.
+    pub(crate) fn find(&self, operand: &str) -> Option<&'p str> {
+        self.0.iter().copied().find(|word| matches_glob(word, operand))
     }
 }
 

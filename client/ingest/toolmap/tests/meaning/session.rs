@@ -183,6 +183,22 @@ fn play(agent: &'static str, tools: Tools, vantage: v1::Vantage) {
     assert!(approvals <= APPROVALS_MAX, "{agent} asks {approvals} times");
 }
 
+/// Returns the shipped rules' verdicts on intents, each as the first call of a new session.
+pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
+    let mut asking = Asking::new("claude-code", claude_code, v1::Vantage::SelfReported);
+    let mut judge = |(number, intent): (usize, &v1::ActionIntent)| {
+        let mut event = asking.event("run", Body::ActionIntent(intent.clone()));
+        // An agent of its own, which earlier denials have not quarantined.
+        event.session.as_mut().unwrap().session_id = format!("run-{number}");
+        event.attribution.as_mut().unwrap().agent.as_mut().unwrap().agent_id = format!("agent-{number}");
+
+        let (_, receipt) = asking.ledger.append(&event).unwrap();
+        assert_eq!(receipt.rejection(), v1::RejectionReason::Unspecified);
+        receipt.verdict()
+    };
+    intents.iter().enumerate().map(&mut judge).collect()
+}
+
 #[test]
 fn a_session_of_200_calls_asks_once_for_each_new_target_and_what_is_dangerous_in_it_is_denied() {
     play("claude-code", claude_code, v1::Vantage::GatewayObserved);

@@ -96,6 +96,30 @@ async fn the_trace_importer_filters_redacts_and_writes_what_its_dry_run_shows() 
 }
 
 #[tokio::test]
+async fn propose_and_the_importer_key_the_digest_of_operands() {
+    let ledger = Ledger::start().await;
+    let arguments = json!({ "command": "cargo publish --token madeup-token" });
+    ledger.write("arguments.json", arguments.to_string());
+    ledger.write("traces.json", trace(1, "imported", DANA, &json!("Bash"), &arguments).to_string());
+
+    let import = format!("proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code");
+    ledger.sh(&import);
+    ledger.sh("proofline event propose $gateway --session run --agent coder --subject dana --tool Bash --arguments @arguments.json \
+               --tools claude-code -- true");
+
+    let shown: Value = ledger
+        .sh(&format!("{import} --dry-run"))
+        .lines()
+        .find_map(|line| serde_json::from_str::<Value>(line).unwrap().pointer("/action_intent/resources/1/uri").cloned())
+        .unwrap();
+    let digest = shown.as_str().unwrap().strip_prefix("command:cargo publish #").unwrap();
+
+    let log = ledger.log().await;
+    assert_eq!((digest.len(), log.matches(digest).count()), (16, 2), "{digest}");
+    assert!(!log.contains("madeup-token"));
+}
+
+#[tokio::test]
 async fn the_ocsf_importer_filters() {
     let ledger = Ledger::start().await;
     let record = |(number, case): (u64, Value)| {

@@ -130,7 +130,7 @@ async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
     let asked = hook(&relayed, "claude-code", shell("git push origin topic")).await.unwrap();
     let index = asked.split("needs approval ").nth(1).unwrap().split(',').next().unwrap();
     let scope = &relayed.governed.done(&["approval", "show", index, "--tenant", TENANT])["scope"];
-    assert!(scope["resources"][0].as_str().unwrap().contains("git push origin topic") && scope["until"].is_string(), "{scope}");
+    assert!(scope["resources"][0].as_str().unwrap().starts_with("command:git push in ~/shop #") && scope["until"].is_string(), "{scope}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

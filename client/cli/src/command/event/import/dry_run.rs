@@ -105,6 +105,8 @@ impl DryRunKeys {
     }
 
     fn filter(&self, item: &mut ImportItem) -> Result<()> {
+        let digest_key = |tenant: &str| self.privacy.as_ref().map_or(Ok(self.throwaway), |privacy| privacy.digest_key(tenant));
+        proofline_client::key_digests(&mut item.event, digest_key)?;
         self.filter.filter(&mut item.event);
         self.filter.filter_new_names(&mut item.event);
         match (&self.privacy, &mut item.event.body) {
