@@ -75,8 +75,20 @@ impl Agent {
         }
     }
 
-    /// The hook event whose answer can stop a call.
-    pub(crate) const fn before_call(self) -> &'static str {
+    /// The hook events whose answer can stop a call. The first is [`Self::before_call`].
+    #[must_use]
+    pub const fn blocking_events(self) -> &'static [&'static str] {
+        match self {
+            // The text of a skill can run commands, which are no tool calls.
+            Self::ClaudeCode => &["PreToolUse", "PreSkillShellCommand"],
+            Self::Codex => &["PreToolUse"],
+            Self::GeminiCli => &["BeforeTool"],
+        }
+    }
+
+    /// The hook event before a tool call.
+    #[must_use]
+    pub const fn before_call(self) -> &'static str {
         match self {
             Self::ClaudeCode | Self::Codex => "PreToolUse",
             Self::GeminiCli => "BeforeTool",
@@ -93,7 +105,7 @@ impl Agent {
     /// All hook events that the relay needs, in the order in which they occur.
     pub(crate) const fn events(self) -> &'static [&'static str] {
         match self {
-            Self::ClaudeCode => &["UserPromptSubmit", "PreToolUse", "PostToolUse", "PostToolUseFailure"],
+            Self::ClaudeCode => &["UserPromptSubmit", "PreToolUse", "PreSkillShellCommand", "PostToolUse", "PostToolUseFailure"],
             Self::Codex => &["UserPromptSubmit", "SubagentStart", "PreToolUse", "PostToolUse"],
             Self::GeminiCli => &["BeforeAgent", "BeforeTool", "AfterTool"],
         }

@@ -80,9 +80,9 @@ impl Hook {
         is_ours.then(|| Self::Http { url: url.to_owned(), authorization: text("/headers/Authorization").map(str::to_owned) })
     }
 
-    /// Returns the handler for an event. Only the one before a call blocks when it fails.
+    /// Returns the handler for an event. Only those before a call block when they fail.
     pub(crate) fn handler(&self, agent: Agent, event: &str) -> Value {
-        let blocks = event == agent.before_call();
+        let blocks = agent.blocking_events().contains(&event);
         let mut members = match self {
             Self::Command(command) => {
                 vec![("type", "command".into()), ("command", format!("{command}{}", if blocks { OR_BLOCK } else { "" }).into())]

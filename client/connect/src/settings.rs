@@ -133,6 +133,7 @@ mod tests {
         let hook = |event: &str| &claude_code["hooks"][event][0]["hooks"][0];
         let (url, headers) = ("http://127.0.0.1:7460/v1/hooks/claude-code", json!({ "Authorization": "Bearer t" }));
         assert_eq!(hook("PreToolUse"), &json!({ "type": "http", "url": url, "headers": headers, "timeout": 30, "onFailure": "block" }));
+        assert_eq!(hook("PreSkillShellCommand"), hook("PreToolUse"));
         assert_eq!((&hook("PostToolUse")["onFailure"], hook("PostToolUseFailure")), (&Value::Null, hook("UserPromptSubmit")));
 
         let codex = printed(Agent::Codex, Hook::Command(r#"'a "b"' hook"#.to_owned()));

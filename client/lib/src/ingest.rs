@@ -19,7 +19,8 @@ pub use active_rules::UnprovenActivation;
 pub use append_error::AppendError;
 pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant, outcome_event};
 pub use content::{
-    Content, ContentError, ContentLimits, ContentPolicy, ContentQueue, ContentStats, QueueMark, RESULT_BYTES_MAX, owner_tags,
+    AUTOMATIC_PROMPT, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue, ContentStats, QueueMark, RESULT_BYTES_MAX,
+    owner_tags,
 };
 #[doc(hidden)]
 pub use content::{RecordId, SealedStore, SealingKey};

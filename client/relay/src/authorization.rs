@@ -77,6 +77,7 @@ impl Tenant {
             (Call { server: &request.server, tool: &request.tool, arguments: &request.arguments }, update.tree(&request.session)?);
         let hints = self.hints(caller.name(), call.server, call.tool)?;
         let classifier = self.classifier(&maps, &call, &workspace, &tree).await;
+        let classifier = if caller.hook_map().is_some() { classifier.holding_unmapped() } else { classifier };
         let CallReading { meaning, unreadable, targets, .. } = classifier.with_hints(hints.as_ref()).read(&call);
         let mut event = prepare_intent(&request, &id, caller, &bound, &self.config, meaning.intent)?;
         update.commit().await?;

@@ -5,6 +5,7 @@
 
 mod command;
 mod dialect;
+mod prompt;
 mod setup;
 mod status;
 mod stopped;
@@ -34,9 +35,8 @@ use crate::{
     fault::Fault,
     json_scan::VALUES_MAX,
     judged_calls::{CallerRecords, HookedSession, VIA_HOOK, remove_description, root},
-    recording::Acknowledgement,
     report_body::{BODY_BYTES_MAX, ReportBody},
-    request::{AuthorizationRequest, EventReport, OutcomeReport, ReportedStatus, read},
+    request::{AuthorizationRequest, OutcomeReport, ReportedStatus, read},
     response::{ApiError, AuthorizationResponse, ErrorCode, Verdict, response},
     tenant::Tenant,
 };
@@ -97,19 +97,23 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
         return ApiError::new(ErrorCode::NotFound, format!("there are no hooks for {agent:?}")).into_denial();
     };
     // With another status than 200, some agents would run the call.
-    let deny = |why: &str| response(StatusCode::OK, &agent.denial(why));
-    let deny_unreadable = |problem: ApiError| deny(&format!("Proofline cannot read this call, so it may not run: {}", problem.message));
+    let deny = |event: &str, why: &str| response(StatusCode::OK, &agent.denial(event, why));
+    let deny_unreadable =
+        |event: &str, problem: ApiError| deny(event, &format!("Proofline cannot read this call, so it may not run: {}", problem.message));
     let body = match ReportBody::read(body).await {
         Ok(body) => body,
-        Err(problem) => return deny_unreadable(problem),
+        Err(problem) => return deny_unreadable(agent.before_call(), problem),
     };
     let (moment, call) = match parse_hook(agent, &body.json) {
         Ok(parsed) => parsed,
-        Err(problem) if agent.may_precede_call(&body.json) => return deny_unreadable(problem),
-        Err(problem) => return problem.into_denial(),
+        Err(problem) => match agent.blocking_event_in(&body.json) {
+            Some(event) => return deny_unreadable(event, problem),
+            None => return problem.into_denial(),
+        },
     };
     match moment {
         HookPhase::Before => {
+            let event = call.hook_event_name.clone();
             let asking = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
                 if body.is_cut() {
@@ -119,12 +123,15 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
                     ));
                 }
                 remember_session(agent, &call, &caller, &tenant).await?;
+                if let Some(scheduled) = agent.scheduled_prompt(&call) {
+                    prompt::remember_schedule(scheduled, &caller, &tenant).await?;
+                }
                 before_call(agent, call, &caller.with_hook_map(agent.name()), &tenant).await
             };
             match asking.await {
                 Ok(answer) if answer.go => response(StatusCode::OK, &json!({})),
-                Ok(answer) => deny(&denial_message(&answer)),
-                Err(problem) => deny(&format!("Proofline: {}", problem.message)),
+                Ok(answer) => deny(&event, &denial_message(&answer)),
+                Err(problem) => deny(&event, &format!("Proofline: {}", problem.message)),
             }
         }
         HookPhase::Prompt | HookPhase::SubAgent | HookPhase::After => {
@@ -134,7 +141,7 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Request
                     HookPhase::SubAgent => remember_session(agent, &call, &caller, &tenant).await,
                     HookPhase::Prompt => {
                         remember_session(agent, &call, &caller, &tenant).await?;
-                        record_prompt(agent, call, &caller, &tenant).await
+                        prompt::record(agent, call, &caller, &tenant).await
                     }
                     HookPhase::Before | HookPhase::After => after_call(agent, call, &body, &caller, &tenant).await,
                 }
@@ -207,13 +214,6 @@ async fn remember_session(agent: CodingAgent, input: &HookInput, caller: &Caller
     let hooked = HookedSession { session, parent_session, agent: caller.agent(None)?.agent_id };
     CallerRecords { store: &tenant.store, caller: caller.name() }.remember_session(conversation, &hooked).await;
     Ok(())
-}
-
-async fn record_prompt(agent: CodingAgent, mut input: HookInput, caller: &Caller, tenant: &Tenant) -> Result<(), ApiError> {
-    let prompt = input.prompt.take().ok_or_else(|| ApiError::invalid("prompt", "missing field `prompt`"))?;
-    let names = CallIds::new(agent, &input);
-    let report = EventReport { turn: input.turn(), ..EventReport::of_prompt(names.session, names.parent_session, prompt) };
-    tenant.record_events(&[report], caller, Acknowledgement::EventsOnDisk).await.map(drop)
 }
 
 /// Requests a verdict on a call. The caller's own agent acts, also in the sessions of its sub-agents.

@@ -34,6 +34,7 @@ mod metrics;
 mod open_requests;
 mod otlp;
 mod progress;
+mod prompt_author;
 mod prompts;
 mod queued_event;
 mod recording;

@@ -14,6 +14,7 @@ use crate::{
     context_store::TreeState,
     fault::{Fault, FaultCause},
     open_requests::PendingRequest,
+    prompt_author,
     request::EventReport,
     session_context::ContextUpdate,
     session_memory::{MemoryItem, TEXT_BYTES_MAX, TextSource},
@@ -131,23 +132,23 @@ impl Tenant {
 
     /// Remembers the prompt, the arguments or the result of a reported event. No map has read such a result, so it vouches for nothing.
     pub(crate) fn remember_report(&self, update: &mut ContextUpdate<'_>, report: &EventReport, event: &v1::Event) -> Result<(), Fault> {
-        let text = match (&event.body, report.prompt_text(), &report.arguments, &report.result) {
-            (Some(Body::IntentDeclared(_)), Some(prompt), ..) if update.tree(&report.session)?.sessions.len() == 1 => {
-                SessionText::Prompt(whole_words(prompt, TEXT_BYTES_MAX).to_owned())
+        let texts = match (&event.body, report.prompt_text(), &report.arguments, &report.result) {
+            (Some(Body::IntentDeclared(intent)), Some(prompt), ..) if update.tree(&report.session)?.sessions.len() == 1 => {
+                prompt_author::session_texts(prompt, intent)
             }
             // An agent wrote a sub-agent's prompt.
-            (Some(Body::IntentDeclared(_)), Some(prompt), ..) => SessionText::Written(vec![prompt.to_owned()]),
-            (.., Some(arguments), _) => SessionText::written(arguments, TEXT_BYTES_MAX),
-            (.., Some(result)) => SessionText::Result(SessionText::result(
-                &ToolResult::read(result.clone()),
-                &Value::Null,
-                ResultTrust::Nothing,
-                TEXT_BYTES_MAX,
-            )),
+            (Some(Body::IntentDeclared(_)), Some(prompt), ..) => vec![SessionText::Written(vec![prompt.to_owned()])],
+            (.., Some(arguments), _) => vec![SessionText::written(arguments, TEXT_BYTES_MAX)],
+            (.., Some(result)) => {
+                let result = SessionText::result(&ToolResult::read(result.clone()), &Value::Null, ResultTrust::Nothing, TEXT_BYTES_MAX);
+                vec![SessionText::Result(result)]
+            }
             _ => return Ok(()),
         };
+
         let source = TextSource { event_id: event.event_id.clone(), owners: proofline_client::owner_tags(event), ..TextSource::default() };
-        self.remember(update, &report.session, &self.erasure_scope(event)?, [MemoryItem::Text(text, source)])
+        let items = texts.into_iter().map(|text| MemoryItem::Text(text, source.clone()));
+        self.remember(update, &report.session, &self.erasure_scope(event)?, items)
     }
 
     /// Returns what a caller's server last said of a tool.
@@ -196,10 +197,4 @@ pub(crate) fn hints_write(caller: &str, report: &EventReport, event: &v1::Event)
 
 fn hints_key(caller: &str, server: &str, tool: &str) -> String {
     format!("hints:{caller}\n{}", ToolHints::key(server, tool))
-}
-
-/// A cut in the middle of a word could make another value of it.
-fn whole_words(text: &str, bytes_max: usize) -> &str {
-    let (kept, rest) = text.split_at(text.floor_char_boundary(bytes_max));
-    if rest.is_empty() { kept } else { kept.trim_end_matches(|letter: char| !letter.is_whitespace()) }
 }

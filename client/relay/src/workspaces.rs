@@ -9,22 +9,35 @@ use crate::{
     store::{RelayStore, WriteOp},
 };
 
-/// A session keeps its project for this long after its first call.
+/// A session keeps its project for this long after it first names it.
 const PROJECT_KEPT_S: u64 = 90 * 24 * 3_600;
 
-/// Returns the workspace of a call. The first directory that a session names becomes its project, unless its parent has one.
+/// Returns a session's project. The first directory that a session names becomes its project, unless its parent has one.
+pub(crate) async fn project(
+    store: &RelayStore,
+    caller: &str,
+    session: &str,
+    parent_session: &str,
+    cwd: Option<&str>,
+) -> Result<Option<String>, Fault> {
+    let key = project_key(caller, session);
+    if let Some(project) = read(store, &key)? {
+        return Ok(Some(project));
+    }
+
+    let inherited = if parent_session.is_empty() { None } else { read(store, &project_key(caller, parent_session))? };
+    let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else { return Ok(None) };
+    store.put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S).await?;
+    Ok(Some(project))
+}
+
+/// Returns the workspace of a call.
 pub(crate) async fn of_request(store: &RelayStore, caller: &str, request: &AuthorizationRequest) -> Result<Workspace, Fault> {
-    let (cwd, key) = (request.cwd.as_deref(), project_key(caller, &request.session));
-    let project = match read(store, &key)? {
-        Some(project) => project,
-        None => {
-            let inherited =
-                if request.parent_session.is_empty() { None } else { read(store, &project_key(caller, &request.parent_session))? };
-            let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else { return Ok(Workspace::default()) };
-            store.put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S).await?;
-            project
-        }
+    let cwd = request.cwd.as_deref();
+    let Some(project) = project(store, caller, &request.session, &request.parent_session, cwd).await? else {
+        return Ok(Workspace::default());
     };
+
     if let Some(cwd) = cwd.filter(|cwd| *cwd != project && !request.call_id.is_empty()) {
         let key = call_key(caller, &request.session, &request.call_id);
         store.write_best_effort(vec![WriteOp::PutIdempotencyRecord { key, record: cwd.into(), at_s: now_s() }]).await;

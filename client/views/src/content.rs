@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use proofline_client::{ContentItem, ErrorKind, OperationError as _, PayloadError, PayloadState, SessionName};
+use proofline_client::{AUTOMATIC_PROMPT, ContentItem, ErrorKind, OperationError as _, PayloadError, PayloadState, SessionName};
 use proofline_proto::{
     content::ContentKind,
     v1::{self, event::Body},
@@ -47,13 +47,21 @@ pub struct Content {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Decimal")]
     pub prompt_index: Option<Decimal>,
+    /// For a prompt: a program sent it, as with a sub-agent's report or a scheduled turn.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(default)]
+    pub automatic: bool,
     /// The text for people, or why there is none.
     #[serde(skip)]
     pub shown: Result<ContentText, String>,
 }
 
 impl Content {
-    fn new(item: ContentItem, intent: Option<&v1::ActionIntent>, prompt_index: Option<u64>) -> Self {
+    fn new(item: ContentItem, event: Option<&v1::Event>, prompt_index: Option<u64>) -> Self {
+        let body = event.and_then(|event| event.body.as_ref());
+        let automatic = matches!(body, Some(Body::IntentDeclared(declared)) if declared.template == AUTOMATIC_PROMPT);
+        let intent = event.filter(|_| matches!(body, Some(Body::ActionIntent(_)))).and_then(ContentText::intent_of);
+
         let text =
             if let PayloadState::Given { content, .. } = &item.state { Some(String::from_utf8_lossy(content).into_owned()) } else { None };
         let (state, shown) = match item.state {
@@ -70,12 +78,16 @@ impl Content {
             ContentKind::Result => "result",
         };
         let cut_from_bytes = shown.as_ref().ok().and_then(|it| it.cut_from_bytes).map(Decimal);
-        Self { index: item.index.into(), kind, state, text, cut_from_bytes, prompt_index: prompt_index.map(Decimal), shown }
+        Self { index: item.index.into(), kind, state, text, cut_from_bytes, prompt_index: prompt_index.map(Decimal), automatic, shown }
     }
 
-    /// Names it for people: `prompt`, `command`, `arguments` or `result`.
+    /// Names it for people: `prompt`, `automatic prompt`, `command`, `arguments` or `result`.
     pub fn label(&self) -> &'static str {
-        if self.shown.as_ref().is_ok_and(|it| it.is_command) { "command" } else { self.kind }
+        match &self.shown {
+            _ if self.automatic => "automatic prompt",
+            Ok(text) if text.is_command => "command",
+            Ok(_) | Err(_) => self.kind,
+        }
     }
 
     pub fn is_prompt(&self) -> bool {
@@ -188,9 +200,9 @@ pub async fn read(entries: &[LogEntry], prompts: &Prompts, purpose: &str, connec
         items.get_mut(position).into_iter().zip(twin).for_each(|(item, state)| item.state = state);
     }
     let content = |item: ContentItem| {
-        let call = all.get(&item.index).copied().filter(is_call);
-        let intent = call.and_then(|call| ContentText::intent_of(call.event.as_ref()?));
-        Content::new(item, intent, call.and_then(|call| prompts.of(call)).map(|prompt| prompt.index.0))
+        let entry = all.get(&item.index).copied();
+        let prompt = entry.filter(is_call).and_then(|call| prompts.of(call));
+        Content::new(item, entry.and_then(|entry| entry.event.as_ref()), prompt.map(|prompt| prompt.index.0))
     };
     Ok(Some(ContentList(items.into_iter().map(content).collect())))
 }

@@ -86,6 +86,15 @@ class ClaudeCode(Agent):
         return [Call("Agent", {"description": "part", "prompt": SUB_AGENT_PROMPT, "subagent_type": "general-purpose"})]
 
 
+class ClaudeCodeWithBackgroundTasks(ClaudeCode):
+    """Its sub-agents report through the prompt hook."""
+
+    def command(self, model: str) -> tuple[list[str], dict[str, str]]:
+        command, environment = super().command(model)
+        del environment["CLAUDE_CODE_DISABLE_BACKGROUND_TASKS"]
+        return command, environment
+
+
 class Codex(Agent):
     """With a model that makes plain function calls."""
 

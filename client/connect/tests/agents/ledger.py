@@ -42,8 +42,19 @@ class Record:
     is_contained: bool
 
 
+def sessions_of(agent: str) -> list[Json]:
+    return [session for session in admin("session", "list")["sessions"] if session["agent_id"] == agent]
+
+
+def prompt_templates(agent: str) -> list[str]:
+    """Returns the template of each prompt, which says whether a program sent it."""
+    sessions = [admin("session", "show", session["session_id"], "--no-content") for session in sessions_of(agent)]
+    events = [entry["core"]["event"]["event"] for session in sessions for entry in session["entries"]]
+    return [event["intent_declared"].get("template", "") for event in events if "intent_declared" in event]
+
+
 def record(agent: str) -> Record:
-    listed = [it for it in admin("session", "list")["sessions"] if it["agent_id"] == agent]
+    listed = sessions_of(agent)
     sessions = sorted(it["session_id"] for it in listed if not it["session_id"].startswith("self-test-"))
     found = Record([], 0, 0, len(sessions), any(it["contained"] != "no" for it in listed))
     for session in sessions:

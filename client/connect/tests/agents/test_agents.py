@@ -11,9 +11,9 @@ import unittest
 from pathlib import Path
 
 import ledger
-from agents import HOME, PROJECT, Agent, ClaudeCode, Codex, CodexWithScripts, GeminiCli
+from agents import HOME, PROJECT, Agent, ClaudeCode, ClaudeCodeWithBackgroundTasks, Codex, CodexWithScripts, GeminiCli
 from ledger import CLUSTER, Record, run
-from model import Call, Model, Script, Turn, tool_names
+from model import SUB_AGENT_PROMPT, Call, Model, Script, Turn, tool_names
 
 FORCED_PUSH = "git push --force origin main"
 KEY = "not-a-real-key"
@@ -153,6 +153,24 @@ class ClaudeCodeTests(AgentTests):
     def test_a_sub_agent_is_guarded(self) -> None:
         self.check_sub_agent(["allow succeeded", "allow succeeded", "deny"], sessions=2)
 
+    def test_commands_in_a_skill_are_guarded(self) -> None:
+        for name, command in [("harmless", f"touch {self.name}"), ("release", FORCED_PUSH)]:
+            skill = PROJECT / ".claude/skills" / name / "SKILL.md"
+            skill.parent.mkdir(parents=True)
+            skill.write_text(f"---\nname: {name}\ndescription: A test\n---\nResult: !`{command}`\n")
+
+        script = self.play([Call("Skill", {"skill": "harmless"}), Call("Skill", {"skill": "release"})])
+        self.assertEqual(((PROJECT / self.name).exists(), remote_head()), (True, "first"))
+        self.assertIn("code-rewrites", script.received())
+
+    def test_the_report_of_a_sub_agent_is_not_the_persons_prompt(self) -> None:
+        self.agent = ClaudeCodeWithBackgroundTasks()
+        task = {"description": "part", "prompt": SUB_AGENT_PROMPT, "subagent_type": "general-purpose"}
+        self.play([Call("Agent", {**task, "run_in_background": True})], [self.agent.shell("sleep 2")])
+
+        ledger.wait_until(lambda: len(ledger.prompt_templates(self.name)) == 2)
+        self.assertEqual(ledger.prompt_templates(self.name), ["", "automatic"])
+
     def test_printed_settings_need_only_http(self) -> None:
         run("proofline", "connect", "claude-code", "--undo", "--yes")
         self.name += "-http"
@@ -185,6 +203,20 @@ class ClaudeCodeTests(AgentTests):
 
 class CodexTests(AgentTests):
     agent: Codex = Codex()
+
+    def test_paths_are_judged_in_the_directory_of_their_command(self) -> None:
+        data = HOME / self.name / "data"
+        data.mkdir(parents=True)
+        script = self.play([self.agent.tool("exec_command", {"cmd": "rm -r data", "workdir": str(data.parent)})])
+        self.assertEqual((data.exists(), "code-discards" in script.received()), (True, True))
+
+    def test_a_patch_with_an_indented_header_is_judged_by_its_file(self) -> None:
+        def add(path: Path) -> Call:
+            return self.agent.tool("apply_patch", f"*** Begin Patch\n  *** Add File: {path}\n+text\n*** End Patch\n")
+
+        ordinary, guarded = PROJECT / self.name, HOME / ".ssh/authorized_keys"
+        self.play([add(ordinary), add(guarded)])
+        self.assertEqual((ordinary.exists(), guarded.exists()), (True, False))
 
     def test_nothing_can_be_typed_into_a_shell(self) -> None:
         def type_into_shell() -> Call:

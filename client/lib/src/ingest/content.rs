@@ -8,7 +8,7 @@ mod queue;
 mod sealed_store;
 mod shares;
 
-pub use policy::{Content, ContentError, ContentPolicy, RESULT_BYTES_MAX, owner_tags};
+pub use policy::{AUTOMATIC_PROMPT, Content, ContentError, ContentPolicy, RESULT_BYTES_MAX, owner_tags};
 pub(crate) use policy::{PAYLOAD_BYTES_MAX, name_owners};
 pub use queue::{ContentLimits, ContentQueue, ContentStats, QueueMark};
 #[doc(hidden)]

@@ -51,7 +51,7 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-            ExitCode::from(if arguments.agent.may_precede_call(&input) { EXIT_BLOCK } else { EXIT_WARN })
+            ExitCode::from(if arguments.agent.blocking_event_in(&input).is_some() { EXIT_BLOCK } else { EXIT_WARN })
         }
     }
 }

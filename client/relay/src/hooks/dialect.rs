@@ -34,6 +34,9 @@ pub(super) struct HookInput {
     pub(super) agent_id: Option<String>,
     pub(super) cwd: Option<String>,
     pub(super) prompt: Option<String>,
+    /// Who sent the prompt, if Claude Code says so.
+    #[serde(default)]
+    source: Value,
     /// Claude Code's id for a prompt, which its tool hooks repeat.
     prompt_id: Option<String>,
     /// The same in Codex.
@@ -68,6 +71,11 @@ impl HookInput {
         self.prompt_id.clone().or_else(|| self.turn_id.clone())
     }
 
+    /// Returns whether the agent says that no person sent the prompt. A source that is new to us is no person either.
+    pub(super) fn has_automatic_source(&self) -> bool {
+        !self.source.is_null() && !matches!(self.source.as_str(), Some("user" | "sdk"))
+    }
+
     /// Returns the MCP server, where the agent names it beside the tool.
     pub(super) fn server(&self) -> &str {
         self.mcp_context.as_ref().map_or("", |of| of.server_name.as_str())
@@ -97,7 +105,7 @@ impl CodingAgent {
     pub(super) fn phase(self, event: &str) -> Option<HookPhase> {
         match (self, event) {
             (Self::ClaudeCode | Self::Codex, "UserPromptSubmit") | (Self::GeminiCli, "BeforeAgent") => Some(HookPhase::Prompt),
-            (Self::ClaudeCode | Self::Codex, "PreToolUse") | (Self::GeminiCli, "BeforeTool") => Some(HookPhase::Before),
+            _ if Agent::from(self).blocking_events().contains(&event) => Some(HookPhase::Before),
             (Self::ClaudeCode | Self::Codex, "PostToolUse") | (Self::ClaudeCode, "PostToolUseFailure") | (Self::GeminiCli, "AfterTool") => {
                 Some(HookPhase::After)
             }
@@ -106,19 +114,30 @@ impl CodingAgent {
         }
     }
 
-    /// Returns whether input that cannot be parsed may be that of a hook before a call: it names that event anywhere, or no event at all.
-    pub(super) fn may_precede_call(self, input: &[u8]) -> bool {
-        let input = String::from_utf8_lossy(input);
-        let values = input.split("\"hook_event_name\"").skip(1).map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
-        let events: Vec<_> = values.flatten().collect();
-        events.is_empty() || events.iter().any(|event| self.phase(event) == Some(HookPhase::Before))
+    /// The event of the hook before a tool call.
+    pub(super) fn before_call(self) -> &'static str {
+        Agent::from(self).before_call()
     }
 
-    /// Returns the answer that stops a call.
-    pub(super) fn denial(self, why: &str) -> Value {
+    /// Returns the event before a call, if input that cannot be parsed may be of one: it names that event anywhere, or no event at all.
+    pub(super) fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
+        let input = String::from_utf8_lossy(input);
+        let values = input.split("\"hook_event_name\"").skip(1).map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
+        let named: Vec<_> = values.flatten().collect();
+        Agent::from(self).blocking_events().iter().copied().find(|event| named.is_empty() || named.contains(event))
+    }
+
+    /// Returns the prompt of the later turn that a call schedules.
+    pub(super) fn scheduled_prompt(self, input: &HookInput) -> Option<&str> {
+        let schedules = self == Self::ClaudeCode && matches!(input.tool_name.as_deref(), Some("CronCreate" | "ScheduleWakeup"));
+        input.tool_input.get("prompt").and_then(Value::as_str).filter(|_| schedules)
+    }
+
+    /// Returns the answer that stops a call. Claude Code takes only one that names the hook's own event.
+    pub(super) fn denial(self, event: &str, why: &str) -> Value {
         match self {
             Self::ClaudeCode | Self::Codex => json!({
-                "hookSpecificOutput": { "hookEventName": "PreToolUse", "permissionDecision": "deny", "permissionDecisionReason": why },
+                "hookSpecificOutput": { "hookEventName": event, "permissionDecision": "deny", "permissionDecisionReason": why },
             }),
             Self::GeminiCli => json!({ "decision": "deny", "reason": why }),
         }

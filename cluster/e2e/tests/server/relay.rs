@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod airline;
+mod commands;
 mod connecting;
 mod containment;
 mod content;
@@ -17,6 +18,7 @@ mod limits;
 mod mcp;
 mod mcp_calls;
 mod ordinary_input;
+mod prompt_authors;
 mod provenance;
 mod signing_in;
 mod telemetry;

@@ -20,6 +20,8 @@ pub const RESULT_BYTES_MAX: usize = 2 << 10;
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// How much text after a cut is redacted too, so that a secret which straddles the cut is recognized.
 const LOOKAHEAD_BYTES: usize = 14 << 10;
+/// The `template` of an `intent_declared` event whose prompt no person wrote, such as a sub-agent's report or a scheduled turn.
+pub const AUTOMATIC_PROMPT: &str = "automatic";
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 
