@@ -53,7 +53,9 @@ impl Agent {
             Self::ClaudeCode => &[
                 "calls of a run with `--bare`, and commands that people type themselves",
                 "all calls, while its settings file has a value that it rejects: `claude doctor` shows those",
+                "in versions without the hook `PreSkillShellCommand`, commands in the text of a skill",
                 "before version 2.1.295, a call whose hook does not answer",
+                "before version 2.1.101, all calls: it rejects a settings file with a hook event that it does not know",
             ],
             Self::Codex => &[
                 "web searches and other tools that the provider runs",
