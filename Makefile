@@ -45,6 +45,10 @@ fmt: ## check the formatting
 clippy: setup ## lint everything, warnings are errors
 	cargo clippy --workspace --all-targets --test released -- -D warnings
 
+.PHONY: deny
+deny: ## check the licence and the source of every locked crate
+	deny="$$(PROOFLINE_CACHE=$(CACHE) .ci/rust-tool.sh cargo-deny 0.19.0)" && "$$deny" --locked --workspace --all-features check licenses sources
+
 docs: setup ## generate docs/reference, check all links, and build the site in $CARGO_TARGET_DIR/site
 	cargo build $(PROGRAMS) --bin proofline-docs
 	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh write

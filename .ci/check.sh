@@ -25,7 +25,7 @@ finish() {
 }
 
 begin_in_spare_time build wasm
-"${make[@]}" fmt python typescript lint-outside
+"${make[@]}" fmt deny python typescript lint-outside
 finish
 
 begin_in_spare_time build-tests
