@@ -74,6 +74,13 @@ acceptance: mcp
 mcp: setup build ## test the MCP proxies with the official conformance suite and SDKs
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/mcp/run.sh $(CARGO_TARGET_DIR)/debug
 
+.PHONY: fresh-seeds
+acceptance: fresh-seeds
+fresh-seeds: build-tests ## run the property tests with a new seed, or repeat one (SEED=N)
+	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
+		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,ledger meaning privacy pure storage verifier) \
+		-- --skip with_recordings
+
 .PHONY: keycloak
 acceptance: keycloak
 keycloak: build ## sign in to a shared console through Keycloak

@@ -84,7 +84,7 @@ fn unfinished(world: &World) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(32), ..ProptestConfig::with_cases(48) })]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn three_logs_decide_as_one_and_replay(parts in prop::collection::vec(prop::collection::vec(step(), 10..50), 3)) {

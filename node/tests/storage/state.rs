@@ -105,7 +105,7 @@ fn everything(store: &impl proofline_ledger::Store) -> (Vec<Option<Vec<u8>>>, Ve
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(8))]
 
     #[test]
     fn every_way_of_reading_sees_every_commit(steps in prop::collection::vec(step(), 60)) {

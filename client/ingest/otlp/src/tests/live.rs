@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, event::Body};
 use proofline_tools::{Call, CallClassifier};
-use proptest::{prelude::*, test_runner::RngSeed};
+use proptest::prelude::*;
 use serde_json::json;
 
 use super::source;
@@ -81,7 +81,7 @@ fn events(taken: &FlushOutput) -> impl Iterator<Item = v1::Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(27), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_call_is_told_once_under_the_agent_that_made_it(

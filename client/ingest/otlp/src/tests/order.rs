@@ -1,7 +1,7 @@
 //! The output depends neither on the order of a trace's spans nor on how they are split into documents.
 
 use proofline_proto::v1;
-use proptest::{prelude::*, test_runner::RngSeed};
+use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::map;
@@ -51,7 +51,7 @@ fn events(spans: &[Value], cuts: &[bool]) -> Vec<(v1::Event, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(23), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_order_and_any_split_give_the_same_events(

@@ -3,10 +3,7 @@
 #[path = "../../fuzz/readers.rs"]
 mod readers;
 
-use proptest::{
-    prelude::*,
-    test_runner::{Config, RngSeed},
-};
+use proptest::{prelude::*, test_runner::Config};
 
 const PIECES: &[&str] = &[
     " ",
@@ -76,7 +73,7 @@ const PIECES: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(Config { cases: 2_000, rng_seed: RngSeed::Fixed(52_311), failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: 2_000, failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn no_reader_panics_or_overfills_an_event(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..40)) {

@@ -3,11 +3,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use proofline_tools::ToolMap;
-use proptest::{
-    prelude::*,
-    sample::select,
-    test_runner::{Config, RngSeed},
-};
+use proptest::{prelude::*, sample::select, test_runner::Config};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -126,7 +122,7 @@ fn logged(line: &str) -> String {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 2_500, rng_seed: RngSeed::Fixed(90_417), failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: 2_500, failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn marker_is_logged_only_as_a_declared_target(
