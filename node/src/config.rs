@@ -24,7 +24,7 @@ use crate::{
     net::tls::TlsFiles,
     outlets::{OutletSettings, PlaintextPolicy},
     payloads::DiskReserve,
-    raft::replica::{ElectionSlice, SnapshotEntries},
+    raft::replica::{ElectionSlice, RaftTimeouts, SnapshotEntries},
 };
 
 /// Where the configuration comes from.
@@ -83,12 +83,15 @@ struct NodeConfigFile {
     witnesses: Vec<WitnessEntry>,
     /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000. Default: 20,000.
     snapshot_entries: Option<u64>,
+    /// Raft's heartbeat interval and append timeout, the same on every node: 100 to 1,000. The other timeouts between nodes scale with it.
+    /// See docs/operating/deploy.md#slow-networks. Default: 250.
+    raft_heartbeat_ms: Option<u64>,
     /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16 GiB.
     payload_reserve_mib: Option<u32>,
     /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
     client_connections_max: Option<u64>,
     /// Every node of the cluster. Names and addresses are read at the first start only. Their number also sets the election timeout (1.1 to
-    /// 1.6 s), so give a node that joins later the full list too.
+    /// 1.6 s by default), so give a node that joins later the full list too.
     members: Vec<MemberEntry>,
 }
 
@@ -169,6 +172,8 @@ pub struct Config {
     pub witnesses: Vec<Witness>,
     /// How long the Raft log grows before a snapshot is made.
     pub snapshot_entries: SnapshotEntries,
+    /// The timeouts of calls between nodes.
+    pub raft_timeouts: RaftTimeouts,
     /// Disk space that payloads must leave free for the log.
     pub payload_reserve: DiskReserve,
     /// The maximum number of concurrent client connections.
@@ -258,6 +263,9 @@ pub enum ConfigError {
     /// The snapshot interval is out of range.
     #[error("snapshot_entries must be 100 to 1000000")]
     SnapshotEntries,
+    /// The heartbeat interval is out of range.
+    #[error("raft_heartbeat_ms must be 100 to 1000, and is {0}")]
+    RaftHeartbeat(u64),
     /// The connection limit is out of range.
     #[error("client_connections_max must be 16 to 65536")]
     ClientConnections,
@@ -274,7 +282,7 @@ impl Config {
     #[must_use]
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
-        ElectionSlice { position: self.node_id.saturating_sub(1), nodes }
+        ElectionSlice { position: self.node_id.saturating_sub(1), nodes, timeouts: self.raft_timeouts }
     }
 
     /// Returns the members but this node.
@@ -325,6 +333,7 @@ impl Config {
             commitment_interval: commitment_interval(file.commitment_interval_ms)?,
             witnesses: Witness::of(&file.witnesses, plaintext(source))?,
             snapshot_entries: snapshot_entries(file.snapshot_entries)?,
+            raft_timeouts: raft_timeouts(file.raft_heartbeat_ms)?,
             payload_reserve: file.payload_reserve_mib.map_or(DiskReserve::Default, |mib| DiskReserve::Bytes(u64::from(mib) << 20)),
             client_connections: client_connections(file.client_connections_max)?,
             members: file.members,
@@ -358,6 +367,11 @@ fn commitment_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigErro
 
 fn snapshot_entries(given: Option<u64>) -> Result<SnapshotEntries, ConfigError> {
     given.map_or(Some(SnapshotEntries::DEFAULT), SnapshotEntries::new).ok_or(ConfigError::SnapshotEntries)
+}
+
+fn raft_timeouts(heartbeat_ms: Option<u64>) -> Result<RaftTimeouts, ConfigError> {
+    let Some(heartbeat_ms) = heartbeat_ms else { return Ok(RaftTimeouts::DEFAULT) };
+    RaftTimeouts::new(heartbeat_ms).ok_or(ConfigError::RaftHeartbeat(heartbeat_ms))
 }
 
 /// The default limit on concurrent client connections: about 64 MiB of memory.

@@ -159,7 +159,7 @@ impl Storage {
         applies.facts.load(dir.root());
         let raft_config = raft_config(&config.genesis.origin, config.election_slice(), config.snapshot_entries)
             .map_err(|error| NodeError::Raft(error.to_string()))?;
-        let raft_leads = LeaderLiveness::default();
+        let raft_leads = LeaderLiveness::new(config.raft_timeouts);
         let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
         let network = GatedNetwork { network, unsynced: journal.unsynced(), vote: journal.vote() };
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)

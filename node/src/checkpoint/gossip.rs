@@ -30,8 +30,6 @@ use crate::{
 
 /// Interval between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Timeout of one exchange.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout of the final exchange before this node stops.
 const FINAL_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -50,7 +48,7 @@ pub async fn run(gossip: CheckpointGossip, shutdown: CancellationToken) {
             gossip.compare(node, note).await;
         }
         let Some(own) = gossip.published_note() else { continue };
-        for (node, note) in gossip.exchange_checkpoints(&own, EXCHANGE_TIMEOUT).await {
+        for (node, note) in gossip.exchange_checkpoints(&own, gossip.peers.timeouts().call()).await {
             if note != own && compared.get(&node) != Some(&note) {
                 gossip.compare(node, note.clone()).await;
                 compared.insert(node, note);

@@ -21,10 +21,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::timer::{ElectionTimer, ElectionView, KnownLeader};
-use crate::raft::replica::{ELECTION_MAX, ElectionSlice, HEARTBEAT, Member, Raft};
-
-/// Timeout of a pre-vote round.
-const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(500);
+use crate::raft::replica::{ElectionSlice, Member, Raft, RaftTimeouts};
 
 /// Sends pre-vote requests to other voters. No response counts as a rejection.
 pub trait PreVoteClient: Send + Sync {
@@ -79,9 +76,9 @@ pub async fn run_election_timer(
                 changed = changes.changed() => if changed.is_err() { return },
                 () = sleep_until(until) => {}
             }
-            if until.elapsed() > HEARTBEAT {
+            if until.elapsed() > slice.timeouts.heartbeat() {
                 // This node was paused itself. Let it first process the leader's pending messages.
-                sleep(HEARTBEAT).await;
+                sleep(slice.timeouts.heartbeat()).await;
             }
             continue;
         }
@@ -114,7 +111,7 @@ async fn would_win(raft: &Raft, electors: &impl PreVoteClient, node_id: u64, hal
     let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
     let mut willing = BTreeSet::from([node_id]);
     let is_majority = |willing: &BTreeSet<u64>| halves.iter().all(|half| half.intersection(willing).count() > half.len() / 2);
-    let counted = timeout(PRE_VOTE_TIMEOUT, async {
+    let counted = timeout(RaftTimeouts::of(raft).call(), async {
         while !is_majority(&willing) {
             match answers.next().await {
                 Some((voter, true)) => drop(willing.insert(voter)),
@@ -138,9 +135,10 @@ pub async fn would_vote(raft: &Raft, request: VoteRequest<u64>) -> Result<VoteRe
         let seen = seen.borrow();
         (seen.last_log, seen.millis_since_quorum_ack.map(Duration::from_millis))
     };
+    let lease = RaftTimeouts::of(raft).lease();
     let is_led = move |state: &RaftState<u64, Member, Instant>| match state.server_state {
-        ServerState::Leader => acknowledged.is_some_and(|since| since <= ELECTION_MAX),
-        _ => state.vote_ref().is_committed() && state.vote_last_modified().is_some_and(|heard| heard.elapsed() <= ELECTION_MAX),
+        ServerState::Leader => acknowledged.is_some_and(|since| since <= lease),
+        _ => state.vote_ref().is_committed() && state.vote_last_modified().is_some_and(|heard| heard.elapsed() <= lease),
     };
     let has_enough = request.last_log_id >= last;
     raft.with_raft_state(move |state| VoteResponse::new(state.vote_ref(), last, has_enough && !is_led(state))).await
@@ -148,13 +146,27 @@ pub async fn would_vote(raft: &Raft, request: VoteRequest<u64>) -> Result<VoteRe
 
 /// When the local Raft task last confirmed that this node leads and is eligible to. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct LeaderLiveness(watch::Sender<Option<Instant>>);
+pub struct LeaderLiveness {
+    confirmed_at: watch::Sender<Option<Instant>>,
+    timeouts: RaftTimeouts,
+}
 
 impl LeaderLiveness {
+    /// Begins unconfirmed.
+    #[must_use]
+    pub fn new(timeouts: RaftTimeouts) -> Self {
+        Self { confirmed_at: watch::Sender::default(), timeouts }
+    }
+
+    /// Returns how often a leader must be heard.
+    pub(crate) fn heartbeat(&self) -> Duration {
+        self.timeouts.heartbeat()
+    }
+
     /// Returns whether Raft confirmed it just now. False while Raft's single task is blocked, typically by a hung disk.
     #[must_use]
     pub fn now(&self) -> bool {
-        self.0.borrow().is_some_and(|said| said.elapsed() <= 2 * HEARTBEAT)
+        self.confirmed_at.borrow().is_some_and(|confirmed_at| confirmed_at.elapsed() <= 2 * self.heartbeat())
     }
 
     /// Polls Raft until shutdown.
@@ -166,11 +178,11 @@ impl LeaderLiveness {
             };
             match leads {
                 Err(_) => return,
-                Ok(leads) => self.0.send_replace((leads && !*stands_aside.borrow()).then(Instant::now)),
+                Ok(leads) => self.confirmed_at.send_replace((leads && !*stands_aside.borrow()).then(Instant::now)),
             };
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                () = sleep(HEARTBEAT) => {}
+                () = sleep(self.heartbeat()) => {}
             }
         }
     }

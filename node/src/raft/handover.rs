@@ -4,8 +4,6 @@
 //! safety does not depend on this. The other followers still honour the leader's lease. So the leader's vote and the successor's must be a
 //! majority: with more than three voters nothing is handed over.
 
-use std::time::Duration;
-
 use openraft::RaftMetrics;
 use proofline_proto::peer::TakeOverRequest;
 use tokio::sync::watch;
@@ -14,12 +12,10 @@ use tonic::Status;
 use crate::raft::{
     leadership::Leadership,
     peer_client::Peers,
-    replica::{ELECTION_MAX, Member, Raft},
+    replica::{Member, Raft, RaftTimeouts},
     transport::convert,
 };
 
-/// Less than the election that it saves.
-const TIMEOUT: Duration = Duration::from_millis(700);
 const VOTERS_MAX: usize = 3;
 
 /// Returns once another node leads, or that has failed. Meanwhile `is_handing_over` is set.
@@ -33,9 +29,11 @@ pub(crate) async fn hand_over(
     if *leadership.borrow() != Leadership::Here || !(2..=VOTERS_MAX).contains(&voters.len()) {
         return;
     }
+
+    let timeouts = RaftTimeouts::of(raft);
     // A new leader honours its own lease too, and would refuse its successor's request for a vote.
     if let Ok(Some(elected)) = raft.with_raft_state(|state| state.vote_last_modified()).await {
-        tokio::time::sleep_until(elected + ELECTION_MAX).await;
+        tokio::time::sleep_until(elected + timeouts.lease()).await;
     }
     is_handing_over.send_replace(true);
     let handing_over = async {
@@ -56,7 +54,7 @@ pub(crate) async fn hand_over(
         }
         None
     };
-    match tokio::time::timeout(TIMEOUT, handing_over).await {
+    match tokio::time::timeout(timeouts.handover(), handing_over).await {
         Ok(Some(successor)) => tracing::info!(successor, "handed over the leadership"),
         Ok(None) | Err(_) => tracing::info!("no voter took over the leadership: the others will elect a leader"),
     }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::raft::{
     elections::LeaderSilence,
-    replica::{Group, Raft},
+    replica::{Group, Raft, RaftTimeouts},
 };
 
 /// What this node knows of the leader.
@@ -31,9 +31,6 @@ pub enum Leadership {
     NoQuorum,
 }
 
-/// How long a quorum may be silent before the leader counts as having lost it. Usually longer than a slow disk takes.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this node. While this node
 /// `is_handing_over`, it does not serve.
 pub async fn follow(
@@ -44,6 +41,7 @@ pub async fn follow(
     shutdown: CancellationToken,
 ) {
     let (mut metrics, mut silence) = (raft.metrics(), silence.watch());
+    let quorum_timeout = RaftTimeouts::of(&raft).quorum();
     let mut served_term = None;
     loop {
         let (leader, term, silent) = {
@@ -55,7 +53,7 @@ pub async fn follow(
             Some(leader) if leader != node_id && *silence.borrow_and_update() => Leadership::NoLeader,
             Some(leader) if leader != node_id => Leadership::Other(leader),
             Some(_) if *is_handing_over.borrow_and_update() => Leadership::NoLeader,
-            Some(_) if served_term == Some(term) && silent.is_some_and(|silent| silent > QUORUM_TIMEOUT) => Leadership::NoQuorum,
+            Some(_) if served_term == Some(term) && silent.is_some_and(|silent| silent > quorum_timeout) => Leadership::NoQuorum,
             Some(_) if served_term == Some(term) => Leadership::Here,
             Some(_) => Leadership::Elected,
         };

@@ -22,7 +22,7 @@ use crate::{
     },
     raft::{
         elections::{LeaderSilence, PreVoteClient},
-        replica::{Member, Raft},
+        replica::{Member, Raft, RaftTimeouts},
         transport::{MESSAGE_BYTES_MAX, convert},
     },
     storage::directories::DirectoryIds,
@@ -70,6 +70,10 @@ impl Peers {
     #[must_use]
     pub fn node_id(&self) -> u64 {
         self.node_id
+    }
+
+    pub(crate) fn timeouts(&self) -> RaftTimeouts {
+        RaftTimeouts::of(&self.raft)
     }
 
     /// Returns the ids of the voters, as this node knows the membership.

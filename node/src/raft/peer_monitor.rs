@@ -31,7 +31,6 @@ use crate::{
 };
 
 const PERIOD: Duration = Duration::from_secs(1);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The results of the last probe round.
 #[derive(Clone, Debug)]
@@ -133,16 +132,17 @@ fn directory(answer: &ProbeResponse) -> Option<String> {
 }
 
 async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {
+    let timeout = peers.timeouts().lease();
     let others = peers.members().into_keys().filter(|node| *node != peers.node_id());
     let asked = others.map(|node| async move {
         let before = unix_ns();
-        let answer = match tokio::time::timeout(PROBE_TIMEOUT, peers.status(node)).await {
+        let answer = match tokio::time::timeout(timeout, peers.status(node)).await {
             Ok(Ok(said)) => {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
                 Ok(ProbeResponse { offset_ns: i128::from(said.clock_unix_ns) - middle, response: said, at: Instant::now() })
             }
             Ok(Err(status)) => Err(root_cause(&status)),
-            Err(_) => Err(format!("no response within {} ms", PROBE_TIMEOUT.as_millis())),
+            Err(_) => Err(format!("no response within {} ms", timeout.as_millis())),
         };
         (node, answer)
     });

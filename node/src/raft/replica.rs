@@ -14,13 +14,12 @@ mod recent_facts;
 mod recovery;
 mod state_machine;
 
-pub(crate) use self::config::{ELECTION_MAX, HEARTBEAT};
 pub(crate) use self::history::StateComparison;
 pub(crate) use self::prepare::start_preparing;
 pub use self::{
     applier::{ApplyError, TallyHandle},
     compaction::compact_log,
-    config::{ElectionSlice, SnapshotEntries, raft_config},
+    config::{ElectionSlice, RaftTimeouts, SnapshotEntries, raft_config},
     history::StateHistory,
     position::{LogIndex, StateAt},
     progress::{ApplyFeed, Progress},

@@ -23,7 +23,10 @@ use proofline_node::{
         elections::{self, LeaderLiveness, LeaderSilence},
         log::RaftLog,
         peer_client::Peers,
-        replica::{self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, SnapshotEntries, StateAt, StateMachine, raft_config},
+        replica::{
+            self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, RaftTimeouts, SnapshotEntries, StateAt, StateMachine,
+            raft_config,
+        },
         transport::{self, MESSAGE_BYTES_MAX, PeerNetwork},
     },
     storage::{data_dir::DataDir, directories::DirectoryIds, state::StateStore},
@@ -270,7 +273,7 @@ impl Node {
         let flush_state = Box::new(move |index| flushed.flush_through(index).map_err(|error| error.to_string()));
         let (mut journal, journal_thread) = RaftLog::open(&dir, flush_state, failures).unwrap();
         replica::recover(&mut journal, &machine).await.unwrap();
-        let slice = ElectionSlice { position: id - 1, nodes: NonZeroU64::new(3).unwrap() };
+        let slice = ElectionSlice { position: id - 1, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT };
         let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).unwrap();
         config.max_in_snapshot_log_to_keep = 0;
         config.purge_batch_size = 1;

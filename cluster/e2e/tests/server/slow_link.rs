@@ -1,15 +1,21 @@
-//! A newcomer behind a link that is slow, and that breaks before a whole snapshot has passed.
+//! Nodes behind slow links: one that breaks before a whole snapshot has passed, and ones with a long round trip.
 
 use std::{fs, net::SocketAddr, time::Duration};
 
-use proofline_cluster::Tls;
+use proofline_cluster::{Plan, Tls};
 use proofline_proto::v1;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::{
+        TcpListener, TcpStream,
+        tcp::{OwnedReadHalf, OwnedWriteHalf},
+    },
+    sync::mpsc,
+    time::Instant,
 };
 
 use crate::{
+    containment::leader,
     membership::member,
     world::{World, append_through},
 };
@@ -63,4 +69,68 @@ async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
     let said = fs::read_to_string(world.cluster.log(world.node(0))).unwrap();
     let transfers: Vec<_> = said.lines().filter(|line| line.contains("sending a snapshot")).collect();
     assert!(transfers.iter().any(|line| line.contains("arrived_before=") && !line.contains("arrived_before=0")), "{transfers:#?}");
+}
+
+/// Half of a round trip that the default append timeout does not allow.
+const DELAY: Duration = Duration::from_millis(200);
+
+/// Passes on each piece after [`DELAY`], while later ones arrive.
+async fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
+    let (sender, mut pieces) = mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        let mut piece = vec![0; 64 << 10];
+        while let Ok(length @ 1..) = from.read(&mut piece).await
+            && sender.send((Instant::now() + DELAY, piece[..length].to_vec())).is_ok()
+        {}
+    });
+
+    while let Some((due, piece)) = pieces.recv().await {
+        tokio::time::sleep_until(due).await;
+        to.write_all(&piece).await?;
+    }
+    Ok(())
+}
+
+/// Returns an address that leads to a node, with a delay in each direction.
+async fn distant(node: SocketAddr) -> SocketAddr {
+    let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = link.local_addr().unwrap();
+
+    tokio::spawn(async move {
+        while let Ok((near, _)) = link.accept().await {
+            // The node may be stopped.
+            let Ok(far) = TcpStream::connect(node).await else { continue };
+            let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+            tokio::spawn(delay(near_read, far_write));
+            tokio::spawn(delay(far_read, near_write));
+        }
+    });
+    address
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn longer_heartbeat_suits_a_long_round_trip() {
+    let root = tempfile::tempdir().unwrap();
+    let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
+    for node in &plan.nodes {
+        plan.configure(node, "raft_heartbeat_ms = 1000").unwrap();
+    }
+    for peer in &plan.nodes {
+        let [direct, delayed] = [peer.peer, distant(peer.peer).await].map(|address| format!("peer_address = \"{address}\""));
+        for config in plan.nodes.iter().map(|node| plan.config(node)) {
+            let text = fs::read_to_string(&config).unwrap();
+            assert!(text.contains(&direct), "{text}");
+            fs::write(&config, text.replace(&direct, &delayed)).unwrap();
+        }
+    }
+
+    let mut world = World::published_once(plan, root).await;
+    let mut gateway = world.collector("gateway").await;
+    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+
+    let failed = leader(&world).await;
+    world.cluster.kill(failed).unwrap();
+    let survivors: Vec<_> = (0..3).filter(|node| *node != failed).collect();
+    let index = append_through(&world, &mut gateway, &survivors).await;
+    world.published(survivors[0], index + 1).await;
 }

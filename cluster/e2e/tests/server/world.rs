@@ -50,7 +50,7 @@ impl World {
     }
 
     /// A node is ready before its first checkpoint, but answers no reader until then.
-    async fn published_once(plan: Plan, root: tempfile::TempDir) -> Self {
+    pub(crate) async fn published_once(plan: Plan, root: tempfile::TempDir) -> Self {
         let world = Self { cluster: Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap(), _root: root };
         for place in 0..world.plan().nodes.len() {
             world.published(place, 1).await;

@@ -9,7 +9,7 @@ use proofline_node::raft::{
     inbox::{SubmissionError, SubmissionResult, inbox},
     leadership::{self, Leadership},
     proposer::{ProposalGates, propose},
-    replica::{ElectionSlice, Member, Raft, SnapshotEntries, raft_config},
+    replica::{ElectionSlice, Member, Raft, RaftTimeouts, SnapshotEntries, raft_config},
     transport::GatedNetwork,
 };
 use proofline_proto::peer::item;
@@ -107,7 +107,8 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
 }
 
 fn slice(world: &SimulationWorld, node: u64) -> ElectionSlice {
-    ElectionSlice { position: node.saturating_sub(1), nodes: NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN) }
+    let nodes = NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN);
+    ElectionSlice { position: node.saturating_sub(1), nodes, timeouts: RaftTimeouts::DEFAULT }
 }
 
 /// The real tuning, but for shorter logs, and for the election timeout: the library draws one of its own lot from the range, so

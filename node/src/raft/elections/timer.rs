@@ -5,7 +5,7 @@ use std::time::Duration;
 use proofline_proto::backoff::Backoff;
 use tokio::time::Instant;
 
-use crate::raft::replica::{ElectionSlice, HEARTBEAT};
+use crate::raft::replica::ElectionSlice;
 
 /// Initial backoff after yielding to a higher vote, doubled each time. The holder of that vote may be a node that cannot reach any other:
 /// it must not get time to raise the term again.
@@ -93,7 +93,7 @@ impl ElectionTimer {
             self.retry_at = Some(now + pause + spread);
         }
         // A leader contacts a node that has just started at once.
-        let first = self.began + HEARTBEAT + self.slice.jitter(self.jitter);
+        let first = self.began + self.slice.timeouts.heartbeat() + self.slice.jitter(self.jitter);
         let at = match (seen.leader, seen.since) {
             (KnownLeader::Here, _) => now + LONG,
             // A learner only monitors the leader.
@@ -124,7 +124,7 @@ impl ElectionTimer {
     /// Postpones the election, and retries the pre-vote soon, which is harmless.
     pub(super) fn postpone(&mut self, jitter: u64, now: Instant) {
         self.draw(jitter);
-        self.not_before = now + HEARTBEAT + self.slice.jitter(jitter);
+        self.not_before = now + self.slice.timeouts.heartbeat() + self.slice.jitter(jitter);
     }
 
     fn draw(&mut self, jitter: u64) {
@@ -138,13 +138,14 @@ mod tests {
     use std::num::NonZeroU64;
 
     use super::*;
+    use crate::raft::replica::RaftTimeouts;
 
     fn seen(leader: KnownLeader, since: Option<Instant>) -> ElectionView {
         ElectionView { leader, since, is_voter: true, is_alone: false }
     }
 
     fn turn(now: Instant) -> ElectionTimer {
-        ElectionTimer::new(ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap() }, 0, now)
+        ElectionTimer::new(ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }, 0, now)
     }
 
     #[test]

@@ -8,15 +8,65 @@ use std::{num::NonZeroU64, time::Duration};
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-/// The heartbeat interval, which is also the append timeout.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
-const ELECTION_MIN: Duration = Duration::from_millis(500);
-/// The leader lease: after hearing from its leader, a node votes for no other node for this long.
-pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
+use super::Raft;
+
 /// Stall timeout of a snapshot transfer. openraft only passes it on to `peer::network`.
 const INSTALL_SNAPSHOT: Duration = Duration::from_secs(120);
 /// Maximum entries per append; the Raft log's reader limits the bytes.
 const APPEND_ENTRIES_MAX: u64 = 1024;
+
+/// The timeouts of calls between nodes. All are multiples of the heartbeat interval, so that one setting suits them to a network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RaftTimeouts {
+    heartbeat: Duration,
+}
+
+impl RaftTimeouts {
+    /// For nodes in one region.
+    pub const DEFAULT: Self = Self { heartbeat: Duration::from_millis(250) };
+
+    /// Takes a heartbeat interval of 100 to 1,000 ms. Beyond that, the fixed timeouts of connecting and cosigning would be too short.
+    #[must_use]
+    pub fn new(heartbeat_ms: u64) -> Option<Self> {
+        (100..=1_000).contains(&heartbeat_ms).then(|| Self { heartbeat: Duration::from_millis(heartbeat_ms) })
+    }
+
+    /// Returns those that Raft was started with.
+    pub(crate) fn of(raft: &Raft) -> Self {
+        Self { heartbeat: Duration::from_millis(raft.config().heartbeat_interval) }
+    }
+
+    /// The heartbeat interval, which is also the append timeout.
+    pub(crate) fn heartbeat(self) -> Duration {
+        self.heartbeat
+    }
+
+    /// The timeout of a short call to a node, such as a pre-vote, which is also the shortest election timeout.
+    pub(crate) fn call(self) -> Duration {
+        self.heartbeat * 2
+    }
+
+    /// The leader lease: after hearing from its leader, a node votes for no other node for this long. It is the longest election timeout.
+    pub(crate) fn lease(self) -> Duration {
+        self.heartbeat * 16 / 5
+    }
+
+    /// How long a leader waits for its successor: less than the election that this saves.
+    pub(crate) fn handover(self) -> Duration {
+        self.heartbeat * 14 / 5
+    }
+
+    /// How long a quorum may be silent before the leader counts as having lost it. Usually longer than a slow disk takes.
+    pub(crate) fn quorum(self) -> Duration {
+        self.heartbeat * 8
+    }
+}
+
+impl Default for RaftTimeouts {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
 
 /// Raft entries between snapshots, which allow log compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +100,8 @@ pub struct ElectionSlice {
     pub position: u64,
     /// Number of nodes.
     pub nodes: NonZeroU64,
+    /// The timeouts that give the range.
+    pub timeouts: RaftTimeouts,
 }
 
 impl ElectionSlice {
@@ -64,18 +116,18 @@ impl ElectionSlice {
     /// Returns how long this node gives an election, its own or another's, to end.
     #[must_use]
     pub(crate) fn timeout(self, lot: u64) -> Duration {
-        ELECTION_MIN + self.jitter(lot)
+        self.timeouts.call() + self.jitter(lot)
     }
 
     /// Returns a jitter that differs from every other node's, as long as each has its own slice.
     #[must_use]
     pub(crate) fn jitter(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
-        Duration::from_millis(low + lot % (high - low)) - ELECTION_MIN
+        Duration::from_millis(low + lot % (high - low)).saturating_sub(self.timeouts.call())
     }
 
     fn millis(self) -> (u64, u64) {
-        let (low, high) = (millis(ELECTION_MIN), millis(ELECTION_MAX));
+        let (low, high) = (millis(self.timeouts.call()), millis(self.timeouts.lease()));
         let width = ((high - low) / self.nodes).max(1);
         let from = low + width * (self.position % self.nodes);
         (from, from + width)
@@ -90,7 +142,7 @@ pub fn raft_config(origin: &str, slice: ElectionSlice, snapshot: SnapshotEntries
     let (election_timeout_min, election_timeout_max) = slice.millis();
     Config {
         cluster_name: origin.to_owned(),
-        heartbeat_interval: millis(HEARTBEAT),
+        heartbeat_interval: millis(slice.timeouts.heartbeat()),
         election_timeout_min,
         election_timeout_max,
         // `elections` decides when to stand.
@@ -116,7 +168,7 @@ mod tests {
     use super::*;
 
     fn slice(place: u64) -> (u64, u64) {
-        ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.millis()
+        ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }.millis()
     }
 
     #[test]
@@ -126,16 +178,20 @@ mod tests {
 
     #[test]
     fn nobody_stands_before_the_lease_of_those_that_are_asked_is_over() {
-        let timeout = |place, lot| ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.leader_timeout(lot).as_millis();
+        let timeout = |place, lot| {
+            ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }
+                .leader_timeout(lot)
+                .as_millis()
+        };
         assert_eq!([timeout(0, 0), timeout(0, 99), timeout(0, 100)], [1100, 1199, 1100]);
         assert_eq!([timeout(1, u64::MAX), timeout(2, 0)], [1300 + u128::from(u64::MAX % 100), 1500]);
-        assert!(timeout(0, 0) > u128::from(millis(ELECTION_MAX)));
+        assert!(timeout(0, 0) > u128::from(millis(RaftTimeouts::DEFAULT.lease())));
     }
 
     #[test]
     fn a_log_is_kept_as_long_as_the_operator_says_within_reason() {
         assert_eq!([99, 100, 1_000_000, 1_000_001].map(|entries| SnapshotEntries::new(entries).is_some()), [false, true, true, false]);
-        let slice = ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap() };
+        let slice = ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT };
         let kept = |snapshot| {
             let config = raft_config("example.org/log", slice, snapshot).unwrap();
             (snapshot.kept(), config.replication_lag_threshold, config.max_in_snapshot_log_to_keep)
@@ -146,11 +202,17 @@ mod tests {
 
     #[test]
     fn every_slice_makes_a_valid_configuration() {
-        for nodes in 1..=9 {
-            for place in 0..=nodes {
-                let slice = ElectionSlice { position: place, nodes: NonZeroU64::new(nodes).unwrap() };
+        for timeouts in [100, 101, 250, 1_000].map(|heartbeat_ms| RaftTimeouts::new(heartbeat_ms).unwrap()) {
+            for (nodes, position) in (1..=9).flat_map(|nodes| (0..=nodes).map(move |position| (nodes, position))) {
+                let slice = ElectionSlice { position, nodes: NonZeroU64::new(nodes).unwrap(), timeouts };
                 raft_config("example.org/log", slice, SnapshotEntries::DEFAULT).unwrap();
+                assert!(slice.leader_timeout(0) > timeouts.lease() && slice.timeout(0) > timeouts.heartbeat(), "{slice:?}");
             }
         }
+    }
+
+    #[test]
+    fn heartbeat_outside_its_range_is_refused() {
+        assert_eq!([0, 99, 1_001].map(RaftTimeouts::new), [None; 3]);
     }
 }

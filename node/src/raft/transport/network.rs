@@ -20,7 +20,7 @@ use crate::{
     net::tls::{AddressError, Transport},
     raft::{
         elections::LeaderLiveness,
-        replica::{HEARTBEAT, Member, TypeConfig},
+        replica::{Member, TypeConfig},
     },
     storage::directories::DirectoryIds,
 };
@@ -192,13 +192,14 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
 ///
 /// Sends only while Raft confirms that this node `leads`: a leader with a hung disk must not prevent elections.
 pub async fn send_heartbeats(mut node: impl RaftNetwork<TypeConfig>, vote: Vote<u64>, leads: &LeaderLiveness) -> Vote<u64> {
+    let heartbeat = leads.heartbeat();
     loop {
-        tokio::time::sleep(HEARTBEAT).await;
+        tokio::time::sleep(heartbeat).await;
         if !leads.now() {
             continue;
         }
         let sign = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        let answer = tokio::time::timeout(HEARTBEAT, node.append_entries(sign, RPCOption::new(HEARTBEAT))).await;
+        let answer = tokio::time::timeout(heartbeat, node.append_entries(sign, RPCOption::new(heartbeat))).await;
         match answer {
             Ok(Ok(AppendEntriesResponse::HigherVote(higher))) if higher > vote => return higher,
             Ok(_) | Err(_) => {}
