@@ -39,7 +39,8 @@ impl CommandName {
 
     pub(super) fn uri(&self, scheme: &str, suffix: &str) -> String {
         let uri = format!("{scheme}:{}{suffix}", self.shown.join(" "));
-        if self.shown == self.exact { uri } else { with_digest(&uri, &self.exact.join(" ")) }
+        // The name of a directory could imitate the digest of an approved command.
+        if self.shown == self.exact && !suffix.contains('#') { uri } else { with_digest(&uri, &self.exact.join(" ")) }
     }
 }
 

@@ -209,6 +209,9 @@ fn an_approval_is_for_a_program_a_verb_and_a_target() {
     assert_eq!(scope("cd web && git push 2>&1"), "command:git push in ~/code/shop");
     assert_eq!(scope("cd web && git push -u origin topic 2>&1"), scope("git push origin topic"));
     assert_eq!(scope("gh pr comment 12 --body 'Looks good'"), scope("gh pr comment 13 -b thanks"));
+    let digest = scope("terraform apply plan.out").split_once(" #").unwrap().1.to_owned();
+    assert_ne!(scope(&format!("cd '../shop #{digest}'; terraform apply")), scope("terraform apply plan.out"));
+
     let different = [
         "git push",
         "git push origin topic",
