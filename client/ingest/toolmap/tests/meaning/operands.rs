@@ -3,7 +3,11 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use proofline_tools::ToolMap;
-use proptest::{prelude::*, sample::select, test_runner::Config};
+use proptest::{
+    prelude::*,
+    sample::{Index, select},
+    test_runner::Config,
+};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -122,15 +126,19 @@ fn logged(line: &str) -> String {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 2_500, failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: 5_000, failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn marker_is_logged_only_as_a_declared_target(
         words in select(command_lines()),
         wrapper in select(&WRAPPERS[..]),
         form in select([&["%"; 4][..], &OPTION_FORMS, &STRUCTURED_FORMS].concat()),
-        letter in "[a-zA-Z]",
+        letter in any::<Index>(),
     ) {
+        // A password that begins with the letter of a target option looks like that option.
+        let short_targets = TABLE[&words[0]].iter().flat_map(|entry| &entry.target).filter(|option| option.len() == 2);
+        let letters: Vec<_> = short_targets.map(|option| &option[1..]).chain(["x"]).collect();
+        let letter = letter.get(&letters);
         let marked = form.replace('%', &format!("{letter}{MARKER}"));
         let has_file_operands = is_target(&words[..1]);
 
