@@ -4,6 +4,7 @@ mod altered;
 mod file;
 mod quarter;
 mod stage;
+mod under_writes;
 
 use std::process::Output;
 

@@ -85,7 +85,11 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         plan.add_kinds()?;
         if query.activity {
             plan.add_activity(should_continue)?;
-            plan.add_count(kind_key(&query.tenant_id, EntryKind::Action), plan.period.start..sample_end)?;
+
+            // The verifier counts the actions of the whole period, and those that the sample is drawn from.
+            for end in [plan.period.end, sample_end] {
+                plan.add_count(kind_key(&query.tenant_id, EntryKind::Action), plan.period.start..end)?;
+            }
         }
         for offset in &request.sample_offsets {
             let index = match offset.checked_sub(unkeyed_actions.len() as u64).map(|offset| keyed_actions.start.saturating_add(offset)) {

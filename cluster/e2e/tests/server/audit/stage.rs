@@ -111,6 +111,11 @@ impl Stage {
         self.collectors.insert(tenant.to_owned(), Collector::open(client, signer, &self.path(&format!("journals/{tenant}"))).unwrap());
     }
 
+    /// Hands over the collector of a tenant, for a writer of its own.
+    pub(super) fn take_collector(&mut self, tenant: &str) -> Collector {
+        self.collectors.remove(tenant).unwrap()
+    }
+
     pub(super) fn event(&self, [tenant, agent, session, purpose]: Actor<'_>, body: Body) -> v1::Event {
         let mut event_id = vec![0; 16];
         getrandom::fill(&mut event_id).unwrap();
