@@ -1,11 +1,11 @@
-//! Maps compliance controls to the entries that are evidence for them. Reports and exports share this table.
+//! Maps compliance controls to the entries that are evidence for them. Reports and commands share this table; audit files have their own.
 //!
 //! It points a reviewer to relevant entries; it does not assert that a control is met. Control names are their publishers'; the
 //! descriptions are ours.
 
-use proofline_proto::v1::{EntryKind, FindingKind};
+use proofline_proto::v1::{self, EntryKind, FindingKind};
 
-use crate::{completeness::kinds_of, entry::LogEntry};
+use crate::{audit, completeness::kinds_of, entry::LogEntry};
 
 /// The id prefix of the ledger's built-in findings, which no rule produces.
 pub(crate) const BUILT_IN: &str = "built-in/";
@@ -99,11 +99,6 @@ impl Topic {
         ("events", Self::Events),
     ];
 
-    /// Returns the topics of an audit pack, which counts the events instead of holding each.
-    pub(crate) fn of_pack() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().map(|(_, topic)| topic).filter(|topic| *topic != Self::Events)
-    }
-
     /// Returns the kind of its entries. Agents come from the counts of the activity, and from changes.
     pub(crate) fn kind(self) -> Option<EntryKind> {
         Some(match self {
@@ -132,6 +127,18 @@ pub fn frameworks() -> impl Iterator<Item = Framework> {
         let mut columns = line.split('\t');
         Some(Framework { id: columns.next()?, name: columns.next()?, limit: columns.next()? })
     })
+}
+
+/// Returns the scope of an audit pack. `period` gives the tenant and the bounds.
+pub fn pack_scope(period: v1::TenantQuery, controls: impl IntoIterator<Item = Control>, sample: Option<v1::AuditSample>) -> v1::AuditScope {
+    let controls = controls.into_iter().map(|control| control.id.to_owned()).collect();
+    v1::AuditScope { query: Some(audit::pack_query(period)), controls, pack: true, sample, ..Default::default() }
+}
+
+/// Returns the scope of the evidence for one control. `period` gives the tenant and the bounds.
+#[must_use]
+pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
+    v1::AuditScope { query: Some(audit::control_query(period, control.id)), controls: vec![control.id.to_owned()], ..Default::default() }
 }
 
 impl Control {

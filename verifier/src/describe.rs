@@ -255,7 +255,7 @@ fn phrase<'a>(what: String, mut resources: impl Iterator<Item = &'a v1::Resource
 }
 
 /// Describes what a collector claims in a loss report.
-pub(crate) fn lost_batches(report: &v1::LossReport) -> String {
+fn lost_batches(report: &v1::LossReport) -> String {
     let v1::LossReport { log, survived_epoch, survived_sequence, acknowledged_epoch, acknowledged_sequence } = report;
     format!(
         "claims that log {log} acknowledged batch {acknowledged_sequence} of epoch {acknowledged_epoch}; \

@@ -29,7 +29,7 @@ use crate::tree::{TreeError, parse_path};
 use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
 pub use bundle::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_audit, verify_evidence};
-pub(crate) use bundle::{DisclosedPayloads, Disclosure, Subject};
+pub(crate) use bundle::{DisclosedPayloads, Subject};
 pub use inherited_rows::{InheritedRows, verify_inherited_row};
 pub use receipt::verify_cose_receipt;
 pub use session_evidence::{SESSION_EVIDENCE_FORMAT, verify_session_evidence};

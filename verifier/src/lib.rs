@@ -68,7 +68,7 @@ mod tlog_proof;
 mod tree;
 mod trust;
 
-pub use audit::{AUDIT_LAYOUT, Audit, Figure, control_scope, pack_scope};
+pub use audit::{AUDIT_LAYOUT, Audit, Figure};
 pub use canonical::{CanonicalError, decode_canonical};
 pub use checkpoint::{Checkpoint, CheckpointError, cosignature_signed_bytes};
 pub use completeness::{
@@ -79,7 +79,7 @@ pub use completeness::{
     sample_positions,
 };
 pub use consistency::{CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, ConsistencyError, ConsistencyProof, HeldCheckpoint};
-pub use control::{Control, ControlRules, Framework, controls, frameworks, rule_description, shipped_rules};
+pub use control::{Control, ControlRules, Framework, control_scope, controls, frameworks, pack_scope, rule_description, shipped_rules};
 pub use coordinate::{EntryIndex, LeafIndex, SessionPosition, TreeSize};
 pub use cose_receipt::{COSE_RECEIPT_BYTES_MAX, CoseReceipt, CoseReceiptError, ReceiptAlgorithm};
 pub use coverage::{CoverageGap, WATCH_KEY, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession};

@@ -18,11 +18,6 @@ pub(crate) fn safe(text: &str) -> String {
     markup(&terminal::escape(&shown)) + &more
 }
 
-/// Like [`safe`], for text of a bounded length that must be read to its end.
-pub(crate) fn whole(text: &str) -> String {
-    markup(&terminal::escape(text))
-}
-
 /// Wraps a report in a page that allows nothing but its own style.
 pub(crate) fn page(title: &str, style: &str, body: &str) -> String {
     let (title, style_hash) = (safe(title), STANDARD.encode(Sha256::digest(style)));

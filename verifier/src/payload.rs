@@ -6,6 +6,13 @@ use thiserror::Error;
 /// The prefix of a key reference that names a data subject.
 const SUBJECT_PREFIX: &str = "subject:";
 
+/// What a file has of one payload.
+pub(crate) enum Disclosure {
+    Content(Vec<u8>),
+    ErasedBy(u64),
+    Absent,
+}
+
 /// A principal whose payloads an erasure destroys together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataSubject {

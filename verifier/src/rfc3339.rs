@@ -24,8 +24,14 @@ pub(crate) fn day_in_words(unix_ns: u64) -> String {
 
 /// Names a time in nanoseconds where the year is known, as in "14 Nov 22:13:20".
 pub(crate) fn day_and_time(unix_ns: u64) -> String {
-    let (_, month, day) = civil(unix_ns / SECOND_NS / DAY_S);
+    let (month, day) = month_and_day(unix_ns);
     format!("{day} {} {}", month_name(month).get(..3).unwrap_or_default(), time_of_day(unix_ns))
+}
+
+/// Returns the month and the day of a time in nanoseconds, both counted from 1.
+pub(crate) fn month_and_day(unix_ns: u64) -> (u64, u64) {
+    let (_, month, day) = civil(unix_ns / SECOND_NS / DAY_S);
+    (month, day)
 }
 
 /// Returns the year and the month that begin exactly at a time in nanoseconds.

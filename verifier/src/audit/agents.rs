@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, AgentState, command::Action};
 
-use super::table::{Column, Signed, Style, Table, joined, optional, time, words};
+use super::describe::words;
+use super::table::{Column, Signed, Style, Table, joined, optional, time};
 use crate::completeness::{Activity, ActivityClass, ActivityTally};
 use crate::entry::LogEntry;
 

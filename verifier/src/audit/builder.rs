@@ -8,12 +8,13 @@ use super::approvals::Approvals;
 use super::calls::{Calls, rule_findings};
 use super::changes::Changes;
 use super::contents::{Audit, Tables};
+use super::control::{Control, Topic};
+use super::excerpt::PayloadReader;
 use super::gaps::Gaps;
 use super::responses::Responses;
 use super::rules::RuleHistory;
-use super::sample::{ContentReader, Sessions};
+use super::sample::Sessions;
 use crate::completeness::{Activity, EntryKinds, Placement, RecordProof, Unproven, action_of};
-use crate::control::{Control, Topic};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
 
@@ -46,7 +47,11 @@ impl AuditBuilder {
         let lacks_history = proof.unproven_before.iter().chain(&proof.unproven).any(|stretch| matches!(stretch, Unproven::Log(_)));
         Self {
             query: scope.query.clone().unwrap_or_default(),
-            topics: if scope.pack { Topic::of_pack().collect() } else { controls.iter().flat_map(Control::topics).collect() },
+            topics: if scope.pack {
+                Topic::of_pack().collect()
+            } else {
+                controls.iter().flat_map(|control| control.topics.clone()).collect()
+            },
             scope,
             controls,
             proof,
@@ -129,7 +134,7 @@ impl AuditBuilder {
     }
 
     /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops early is open or cut short.
-    pub(crate) fn finish(mut self, exported_unix_ns: u64, content: ContentReader<'_>) -> Audit {
+    pub(crate) fn finish(mut self, exported_unix_ns: u64, payloads: PayloadReader<'_>) -> Audit {
         self.rules.begin_period();
         for (name, tally) in &self.proof.activity {
             Activity::parse(name).into_iter().for_each(|activity| self.agents.add_activity(activity, *tally));
@@ -142,7 +147,7 @@ impl AuditBuilder {
         let mut shown = findings.rows().map(|row| self.shows_rule(row.get("rule"))).collect::<Vec<_>>().into_iter();
         findings.rows.retain(|_| shown.next().unwrap_or(true));
         let (agents, (containments, incidents)) = (self.agents.tables(), self.responses.tables());
-        let (sample, chains) = self.sessions.table(&self.proof.sample, content);
+        let (sample, chains) = self.sessions.table(&self.proof.sample, payloads);
         let tables = Tables {
             agents: agents.agents,
             reviews: agents.reviews,

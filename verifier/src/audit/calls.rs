@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1::{self, FindingKind, Verdict};
 
-use super::table::{Call, Column, Style, Table, joined, optional, words};
+use super::describe::words;
+use super::table::{Call, Column, Style, Table, joined, optional};
 use crate::completeness::is_unasked;
 use crate::entry::LogEntry;
 

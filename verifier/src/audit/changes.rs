@@ -2,9 +2,9 @@
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
 
-use super::table::{Column, Signed, Style, Table, joined, optional, target, time, words};
+use super::describe::{self, words};
+use super::table::{Column, Signed, Style, Table, joined, optional, target, time};
 use crate::entry::LogEntry;
-use crate::registry::command_in_words;
 
 const COLUMNS: [Column; 9] = [
     ("entry", Style::Number),
@@ -24,11 +24,11 @@ pub(super) struct Changes(Vec<[String; COLUMNS.len()]>);
 impl Changes {
     /// Adds a command. `rule_changes` says what an activation changed.
     pub(super) fn add(&mut self, entry: &LogEntry, tenant: Option<&str>, action: &Action, rule_changes: Option<String>) {
-        let Some((category, subject, details, reason)) = describe(action) else { return };
+        let Some((name, (category, subject, details, reason))) = describe::change(action).zip(cells(action)) else { return };
         let Signed { by, reason, .. } = Signed::of(entry, reason);
         let change = match &entry.body {
             Body::ErasureDeferred(deferred) => format!("erasure blocked by hold {}", deferred.hold_id),
-            _ => command_in_words(action).to_owned(),
+            _ => name.to_owned(),
         };
         let applies_to = if tenant == Some("*") { "all tenants" } else { "this tenant" }.to_owned();
         let (index, committed, details) = (entry.index.to_string(), time(entry.committed_unix_ns), rule_changes.unwrap_or(details));
@@ -41,7 +41,7 @@ impl Changes {
 }
 
 /// Returns a change's category, subject, details and reason; `None` for a command that is none.
-fn describe(action: &Action) -> Option<(&'static str, String, String, &str)> {
+fn cells(action: &Action) -> Option<(&'static str, String, String, &str)> {
     let none = String::new;
     let any = |values: &[String]| if values.is_empty() { "any".to_owned() } else { joined(values) };
     let owners = |business: &str, technical: &str| {

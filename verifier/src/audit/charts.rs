@@ -1,7 +1,7 @@
 //! Bar charts as inline SVG. Every bar also has its number as text, so that a print without colours loses nothing.
 
-use crate::describe::grouped;
-use crate::markup::short;
+use super::describe::grouped;
+use super::escape::short;
 
 const WIDTH: u64 = 720;
 const LABEL_WIDTH: u64 = 210;

@@ -2,14 +2,14 @@
 
 use proofline_proto::{logs, v1};
 
+use super::control::{Control, Topic};
+use super::describe::{grouped, reported_loss};
 use super::period;
 use super::rules::RuleHistory;
 use super::scope::query_for;
 use super::table::{Table, time};
 use crate::completeness::{LogSegment, RecordProof, Unproven};
-use crate::control::{Control, Topic};
 use crate::coordinate::{EntryIndex, TreeSize};
-use crate::describe::grouped;
 
 /// The tables and figures of an audit pack, or of the evidence for one control, rebuilt from the verified entries of its file.
 #[derive(Clone, Debug)]
@@ -145,7 +145,7 @@ impl Audit {
             ));
         }
         let is_in_period = |report: &&v1::RecordedLossReport| self.proof.losses.iter().any(|it| logs::log_of(it.loss.size) == report.log);
-        reasons.extend(self.scope.loss_reports.iter().filter(is_in_period).map(crate::describe::reported_loss));
+        reasons.extend(self.scope.loss_reports.iter().filter(is_in_period).map(reported_loss));
         if self.query.to_unix_ns != 0 && !self.proof.reaches_end && self.open_through().is_none() && reasons.is_empty() {
             reasons.push(format!("the evidence stops at {}, before the period ends", time(self.proof.covered_unix_ns)));
         }
@@ -185,9 +185,9 @@ impl Audit {
             return None;
         }
         let has_no_rule = |control: &&Control| {
-            control.topics().contains(&Topic::Findings) && self.rules.in_force_for(control).is_none_or(|it| it.is_empty())
+            control.topics.contains(&Topic::Findings) && self.rules.in_force_for(control).is_none_or(|it| it.is_empty())
         };
-        let blind = self.controls.iter().filter(|control| !control.topics().contains(&Topic::Events)).find(has_no_rule)?;
+        let blind = self.controls.iter().filter(|control| !control.topics.contains(&Topic::Events)).find(has_no_rule)?;
         Some(format!("no finding could have been made: the file shows no rule for {} that was in force in the period", blind.id))
     }
 

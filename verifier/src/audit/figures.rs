@@ -4,11 +4,11 @@ use super::agents::{NOT_GRANTED, NOT_SIGNED_OFF, UNREGISTERED};
 use super::approvals::{APPROVED, REFUSED, UNANSWERED, WITHDRAWN};
 use super::calls::DENIED;
 use super::contents::Audit;
+use super::control::Topic;
+use super::describe::grouped;
 use super::responses::{BY_RULE, duration};
 use super::table::{Table, joined};
 use crate::completeness::{Activity, ActivityClass};
-use crate::control::Topic;
-use crate::describe::grouped;
 
 /// Names in one line of what needs attention.
 const NAMED_MAX: usize = 4;

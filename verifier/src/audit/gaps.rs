@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use proofline_proto::logs;
 use proofline_proto::v1::{TenantQuery, entry_core::Body, event::Body as EventBody};
 
+use super::describe::{count, lost_batches, words};
 use super::rules::RuleHistory;
-use super::table::{Call, Column, Style, Table, optional, time, words};
+use super::table::{Call, Column, Style, Table, optional, time};
 use crate::completeness::{Activity, ActivityClass, RecordProof, Unproven};
 use crate::coverage::{Watch, WatchState};
-use crate::describe::lost_batches;
 use crate::entry::LogEntry;
-use crate::markup::count;
 
 const COLUMNS: [Column; 7] = [
     ("gap", Style::Label),

@@ -5,10 +5,14 @@ mod overview;
 mod parts;
 mod tables;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use sha2::{Digest as _, Sha256};
+
 use self::parts::{badge, sentence};
 use super::contents::Audit;
+use super::escape::{safe, whole};
 use super::table::time;
-use crate::markup::{page, safe, whole};
 
 pub(crate) const STYLE: &str = include_str!("report/style.css");
 /// The name of the report in a file.
@@ -25,8 +29,7 @@ impl Audit {
     pub fn members(&self) -> impl Iterator<Item = (String, String)> {
         let note = "<p class=\"audit origin\">Anybody can edit this page. To check it and its tables, give the original zip file to \
             <code>proofline-verify</code> or to the page <code>proofline-verify.html</code>.</p>\n";
-        let report =
-            std::iter::once_with(move || (REPORT_NAME.to_owned(), page(&self.title(), STYLE, &format!("{note}{}", self.article()))));
+        let report = std::iter::once_with(move || (REPORT_NAME.to_owned(), page(&self.title(), &format!("{note}{}", self.article()))));
         self.all_tables().map(|table| (table.path(), table.csv())).chain(report)
     }
 
@@ -62,4 +65,16 @@ impl Audit {
         let lines: String = lines.iter().map(|line| format!("<p>{}</p>", whole(&sentence(line)))).collect();
         format!("<div class=\"status\">{}<div>{lines}</div></div>", badge(tone, label))
     }
+}
+
+/// Wraps the report in a page that allows nothing but its own style.
+fn page(title: &str, body: &str) -> String {
+    let title = safe(title);
+    let style_hash = STANDARD.encode(Sha256::digest(STYLE));
+    format!(
+        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta http-equiv=\"Content-Security-Policy\" \
+         content=\"default-src 'none'; style-src 'sha256-{style_hash}'; base-uri 'none'; form-action 'none'\">\n\
+         <meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title>\n\
+         <style>{STYLE}</style></head><body>\n{body}</body></html>\n"
+    )
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, ContainmentChange, IncidentStage, command::Action, entry_core::Body};
 
-use super::table::{Column, Signed, Style, Table, joined, optional, target, time, words};
+use super::describe::words;
+use super::table::{Column, Signed, Style, Table, joined, optional, target, time};
 use crate::completeness::{Placement, action_of};
 use crate::entry::LogEntry;
 

@@ -6,11 +6,11 @@ use std::io::Read as _;
 use flate2::read::DeflateDecoder;
 use proofline_proto::v1;
 
+use super::control::{Control, shipped_codes, shipped_description};
+use super::describe::count;
 use super::table::joined;
 use crate::completeness::Placement;
-use crate::control::{Control, ControlRules, rule_description, shipped_rules};
 use crate::entry::LogEntry;
-use crate::markup::count;
 
 /// The most that a bundle inflates to.
 const BUNDLE_BYTES_MAX: u64 = 1 << 20;
@@ -121,19 +121,18 @@ impl RuleHistory {
 
     /// Returns whether a rule's findings are evidence for a control.
     pub(super) fn is_for(&self, control: &Control, id: &str) -> bool {
-        let codes: Vec<_> = self.in_period.get(id).into_iter().flat_map(|rule| &rule.codes).map(String::as_str).collect();
-        control.rules == ControlRules::EveryEntry || control.takes(&codes) || control.takes_rule(id)
+        control.takes(id, self.in_period.get(id).map_or(&[], |rule| rule.codes.as_slice()))
     }
 
     /// Returns whether nothing says which controls a rule is for.
     pub(super) fn is_unclassified(&self, id: &str) -> bool {
-        self.in_period.get(id).is_none_or(|rule| rule.codes.is_empty()) && shipped_rules().all(|(shipped, _)| shipped != id)
+        self.in_period.get(id).is_none_or(|rule| rule.codes.is_empty()) && shipped_codes(id).is_none()
     }
 
     /// Returns the first sentence of a rule's description. The rest tells an agent what to do instead.
     pub(super) fn description(&self, id: &str) -> &str {
         let own = self.in_period.get(id).map(|rule| rule.description.as_str()).filter(|text| !text.is_empty());
-        own.or_else(|| rule_description(id)).and_then(|text| text.split(". ").next()).unwrap_or_default()
+        own.or_else(|| shipped_description(id)).and_then(|text| text.split(". ").next()).unwrap_or_default()
     }
 }
 
@@ -212,7 +211,7 @@ mod tests {
             include_str!("../../../client/rules/proofline.cedar"),
             include_str!("../../../client/rules/coding-agents.cedar")
         ));
-        let expected: BTreeMap<_, _> = shipped_rules().map(|(id, codes)| (id.to_owned(), codes.join(","))).collect();
+        let expected: BTreeMap<_, _> = crate::shipped_rules().map(|(id, codes)| (id.to_owned(), codes.join(","))).collect();
         assert_eq!(rules.into_iter().map(|(id, rule)| (id, rule.codes.join(","))).collect::<BTreeMap<_, _>>(), expected);
     }
 }

@@ -8,11 +8,12 @@ use proofline_proto::v1::{FindingKind, Verdict, command::Action, event::Body};
 use prost::bytes::Bytes;
 
 use super::calls::{deciding_rules, rule_findings, verdict};
+use super::chain::{Chain, Link, body};
+use super::excerpt::{PayloadReader, excerpt};
 use super::table::{Call, Column, Signed, Style, Table, optional, time};
 use crate::completeness::action_of;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
-use crate::explanation::{ChainLink, LinkName, explain};
 
 /// Ancestors that are searched for the prompt of a sub-agent.
 const ANCESTORS_MAX: usize = 8;
@@ -39,9 +40,6 @@ const COLUMNS: [Column; 19] = [
     ("result", Style::Text),
 ];
 
-/// Returns the text of an entry's prompt, arguments or result, if the file has it.
-pub(crate) type ContentReader<'a> = &'a dyn Fn(&LogEntry) -> Option<String>;
-
 /// The entries of the file by session, unparsed because few are needed.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
@@ -65,9 +63,9 @@ impl Sessions {
     }
 
     /// Returns the table, and the entries of all chains.
-    pub(super) fn table(&self, sample: &[(u64, EntryIndex)], content: ContentReader<'_>) -> (Table, Vec<EntryIndex>) {
+    pub(super) fn table(&self, sample: &[(u64, EntryIndex)], payloads: PayloadReader<'_>) -> (Table, Vec<EntryIndex>) {
         let mut linked = Vec::new();
-        let rows: Vec<_> = sample.iter().filter_map(|(position, index)| self.row(*position, *index, content, &mut linked)).collect();
+        let rows: Vec<_> = sample.iter().filter_map(|(position, index)| self.row(*position, *index, payloads, &mut linked)).collect();
         (Table::new("sample", "Sample", &COLUMNS, rows), linked)
     }
 
@@ -75,7 +73,7 @@ impl Sessions {
         &self,
         position: u64,
         index: EntryIndex,
-        content: ContentReader<'_>,
+        payloads: PayloadReader<'_>,
         linked: &mut Vec<EntryIndex>,
     ) -> Option<[String; COLUMNS.len()]> {
         let mut entries = self.parsed(self.of_action.get(&index)?);
@@ -88,14 +86,16 @@ impl Sessions {
             searched = entries.len();
             entries.extend(self.parsed(&parent));
         }
-        let (links, action) = (explain(&entries, index).ok()?.links, entries.iter().find(|entry| entry.index == index)?);
-        let link = |wanted: LinkName| links.iter().find(|(name, _)| *name == wanted).and_then(|(_, link)| link.as_ref());
-        let text =
-            |link: Option<&ChainLink>| optional(link.and_then(|link| content(entries.iter().find(|entry| entry.index == link.index)?)));
-        let (prompt, call, outcome) = (link(LinkName::Intent), link(LinkName::Action), link(LinkName::Outcome));
-        linked.extend([prompt, call, outcome].into_iter().flatten().map(|link| link.index));
-        let (at, detail) =
-            (|link: Option<&ChainLink>| optional(link.map(|it| it.index)), |link: Option<&ChainLink>| optional(link.map(|it| &it.detail)));
+
+        let action = entries.iter().find(|entry| entry.index == index)?;
+        let Chain { prompt, credential, outcome } = Chain::of(&entries, action);
+        linked.extend(prompt.as_ref().map(|link| link.entry.index));
+        linked.push(index);
+        linked.extend(outcome.as_ref().map(|link| link.entry.index));
+
+        let link_index = |link: Option<&Link<'_>>| optional(link.map(|link| link.entry.index));
+        let link_detail = |link: Option<&Link<'_>>| optional(link.map(|link| &link.detail));
+        let link_text = |link: Option<&Link<'_>>| optional(link.and_then(|link| excerpt(link.entry, payloads)));
         let Call { index, committed, observed, agent, person, session, action: description } = Call::of(action);
         Some([
             position.to_string(),
@@ -105,24 +105,20 @@ impl Sessions {
             agent,
             person,
             session,
-            at(prompt),
-            detail(prompt),
-            text(prompt),
-            detail(link(LinkName::Credential)),
+            link_index(prompt.as_ref()),
+            link_detail(prompt.as_ref()),
+            link_text(prompt.as_ref()),
+            optional(credential),
             description,
-            text(call),
+            optional(excerpt(action, payloads)),
             verdict(action),
             deciding_rules(action),
             optional(approval(&entries, action)),
-            at(outcome),
-            detail(outcome).to_lowercase(),
-            text(outcome),
+            link_index(outcome.as_ref()),
+            link_detail(outcome.as_ref()),
+            link_text(outcome.as_ref()),
         ])
     }
-}
-
-fn body(entry: &LogEntry) -> Option<&Body> {
-    entry.event.as_ref()?.body.as_ref()
 }
 
 /// Says who decided on a call that asked for an approval, or used one.

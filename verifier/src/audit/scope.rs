@@ -4,27 +4,19 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1::{self, EntryKind};
 
-use crate::control::{Control, Topic};
+use super::control::{Control, Topic};
 
 /// The version of the tables and of the report.
 pub const AUDIT_LAYOUT: u32 = 1;
 
-/// Returns the scope of an audit pack. `period` gives the tenant and the bounds.
-pub fn pack_scope(period: v1::TenantQuery, controls: impl IntoIterator<Item = Control>, sample: Option<v1::AuditSample>) -> v1::AuditScope {
-    let controls = controls.into_iter().map(|control| control.id.to_owned()).collect();
-    v1::AuditScope {
-        query: Some(query_for(period, &Topic::of_pack().collect::<Vec<_>>())),
-        controls,
-        pack: true,
-        sample,
-        ..Default::default()
-    }
+/// Returns the query of an audit pack. `period` gives the tenant and the bounds.
+pub(crate) fn pack_query(period: v1::TenantQuery) -> v1::TenantQuery {
+    query_for(period, &Topic::of_pack().collect::<Vec<_>>())
 }
 
-/// Returns the scope of the evidence for one control. `period` gives the tenant and the bounds.
-#[must_use]
-pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
-    v1::AuditScope { query: Some(query_for(period, &control.topics())), controls: vec![control.id.to_owned()], ..Default::default() }
+/// Returns the query of the evidence for one control. The file of an unknown control says so, and is not called complete.
+pub(crate) fn control_query(period: v1::TenantQuery, id: &str) -> v1::TenantQuery {
+    query_for(period, &Control::find(id).map_or_else(Vec::new, |control| control.topics))
 }
 
 /// Returns the query that proves the tables of some topics.

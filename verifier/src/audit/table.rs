@@ -2,9 +2,9 @@
 
 use proofline_proto::v1;
 
+use super::describe::{self, words};
+use super::escape::csv_record;
 use crate::completeness::signed_command;
-use crate::csv::csv_record;
-use crate::describe;
 use crate::entry::LogEntry;
 use crate::rfc3339;
 
@@ -92,11 +92,6 @@ pub(super) fn time(unix_ns: u64) -> String {
     if unix_ns == 0 { String::new() } else { rfc3339::of_seconds(unix_ns / SECOND_NS) }
 }
 
-/// Formats the name of a protobuf enum value as words.
-pub(super) fn words(label: &str) -> String {
-    if label == "UNSPECIFIED" { String::new() } else { label.to_ascii_lowercase().replace('_', " ") }
-}
-
 pub(super) fn optional(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
@@ -148,7 +143,7 @@ impl Call {
             agent: entry.agent_id().to_owned(),
             person: optional(initiator.map(|person| &person.subject)),
             session: optional(entry.session.as_ref().map(|place| &place.session_id)),
-            action: describe::entry(entry),
+            action: describe::event(entry),
         }
     }
 }

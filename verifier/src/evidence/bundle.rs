@@ -26,7 +26,7 @@ use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 
 pub(crate) use archive::ArchiveError;
-pub(crate) use disclosed::{DisclosedPayloads, Disclosure};
+pub(crate) use disclosed::DisclosedPayloads;
 use entries::EntryVerifier;
 use logs::BundleLog;
 pub use manifest::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::parts::{badge, proof_badge, sentence};
 use crate::audit::contents::Audit;
+use crate::audit::control::{Control, ControlRules, Topic, frameworks};
+use crate::audit::describe::{count, grouped};
+use crate::audit::escape::safe;
 use crate::audit::figures::Figure;
-use crate::control::{Control, ControlRules, Topic, frameworks};
-use crate::describe::grouped;
-use crate::markup::{count, safe};
 
 /// Rules that the section of a control names.
 const RULES_MAX: usize = 5;
@@ -18,7 +18,7 @@ pub(super) fn sections(audit: &Audit) -> String {
     let figures: BTreeMap<_, _> = Topic::of_pack().chain([Topic::Events]).map(|topic| (topic, audit.figure(topic))).collect();
     let mut html = String::new();
     for framework in frameworks() {
-        let controls = audit.controls.iter().filter(|control| control.framework() == framework.id);
+        let controls = audit.controls.iter().filter(|control| control.framework == framework.id);
         let controls: String = controls.map(|control| section(audit, control, &figures, &by_rule)).collect();
         if !controls.is_empty() {
             html += &format!("<h2>{}</h2><p class=\"note\">{}</p>{controls}\n", safe(framework.name), safe(framework.limit));
@@ -44,7 +44,7 @@ fn section(audit: &Audit, control: &Control, figures: &BTreeMap<Topic, Figure>, 
         let detail = if detail.is_empty() { String::new() } else { format!(" ({})", safe(detail)) };
         Some(format!("<li>{} {name}: {}{detail}{}</li>", proof_badge(*is_proven), grouped(*value), elsewhere.unwrap_or_default()))
     };
-    let lines: String = control.topics().into_iter().filter_map(line).collect();
+    let lines: String = control.topics.iter().copied().filter_map(line).collect();
     let (id, source, shows) = (safe(control.id), safe(control.source), safe(&sentence(control.shows)));
     format!("<section class=\"control\"><h3>{id} <span class=\"note\">{source}</span></h3><p>{shows}</p><ul>{lines}</ul></section>")
 }

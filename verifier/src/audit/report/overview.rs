@@ -6,12 +6,12 @@ use super::parts::proof_badge;
 use crate::audit::calls::DENIED;
 use crate::audit::charts::{self, Bar, Series};
 use crate::audit::contents::Audit;
+use crate::audit::control::Topic;
+use crate::audit::describe::grouped;
+use crate::audit::escape::safe;
 use crate::audit::figures::Figure;
 use crate::audit::table::{Table, time};
-use crate::control::Topic;
-use crate::describe::grouped;
-use crate::markup::safe;
-use crate::rfc3339::{day_and_time, time_of_day};
+use crate::rfc3339::{month_and_day, time_of_day};
 
 /// Bars in a chart of agents or rules.
 const BARS_MAX: usize = 10;
@@ -19,6 +19,7 @@ const BARS_MAX: usize = 10;
 const COLUMNS_MAX: u64 = 32;
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 const STEPS: [(u64, &str); 4] = [(HOUR_NS, "hour"), (24 * HOUR_NS, "day"), (7 * 24 * HOUR_NS, "week"), (28 * 24 * HOUR_NS, "four weeks")];
+const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 const ALLOWED: Series = ("Allowed", "allowed");
 const HELD: Series = ("Held", "held");
@@ -104,13 +105,16 @@ fn over_time(audit: &Audit) -> Option<(&'static str, String)> {
         let end = if start.saturating_add(step) >= to { "~".to_owned() } else { time(start + step) };
         let own = rest.split_off(..rest.partition_point(|(committed, _)| *committed < end.as_str())).unwrap_or_default();
         let denied = own.iter().filter(|(_, is_denied)| *is_denied).count() as u64;
-        let label = if step == HOUR_NS {
-            time_of_day(start).chars().take(5).collect()
-        } else {
-            day_and_time(start).split(' ').take(2).collect::<Vec<_>>().join(" ")
-        };
+        let label = if step == HOUR_NS { time_of_day(start).chars().take(5).collect() } else { day_label(start) };
         Bar { label, values: vec![denied, own.len() as u64 - denied], note: String::new() }
     };
     let bars: Vec<_> = (0..span.div_ceil(step)).map(bar).collect();
     Some((name, charts::columns("Denied and held calls over time", &[BLOCKED, HELD], &bars)))
+}
+
+/// Names a day, as in "14 Nov".
+fn day_label(unix_ns: u64) -> String {
+    let (month, day) = month_and_day(unix_ns);
+    let name = MONTHS.into_iter().zip(1..).find(|(_, number)| *number == month).map_or("", |(name, _)| name);
+    format!("{day} {name}")
 }

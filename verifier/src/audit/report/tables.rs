@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::parts::{capitalised, proof_badge};
 use crate::audit::contents::Audit;
+use crate::audit::control::Topic;
+use crate::audit::describe::{count, grouped};
+use crate::audit::escape::{block, safe};
 use crate::audit::table::{Column, Row, Style, Table};
-use crate::control::Topic;
-use crate::describe::grouped;
-use crate::markup::{block, count, safe};
 
 /// Rows of a table in the report of a pack, and in that of one control.
 const PACK_ROWS_MAX: usize = 25;

@@ -7,13 +7,7 @@ use proofline_proto::v1::{self, disclosed_payload::State};
 use super::members::{BundleMembers, PayloadId, content_name};
 use crate::coordinate::EntryIndex;
 use crate::evidence::decode_file;
-
-/// What a file has of one payload.
-pub(crate) enum Disclosure {
-    Content(Vec<u8>),
-    ErasedBy(u64),
-    Absent,
-}
+use crate::payload::Disclosure;
 
 /// The payloads of a file. Nothing is checked here: use it only after the file's integrity was verified.
 pub(crate) struct DisclosedPayloads<'a> {

@@ -1,9 +1,8 @@
 //! Verifies an audit pack, or the evidence for one control: docs/reference/formats.md, section 22.5.
 
-use proofline_proto::content::ContentKind;
 use proofline_proto::{logs, v1};
 
-use super::disclosed::{DisclosedPayloads, Disclosure};
+use super::disclosed::DisclosedPayloads;
 use super::entries::{EntryVerifier, PageError};
 use super::logs::{BundleLog, readable};
 use super::members::{BundleMembers, MemberError, SCOPE};
@@ -11,10 +10,11 @@ use crate::audit::{AUDIT_LAYOUT, Audit, AuditBuilder};
 use crate::checkpoint::Checkpoint;
 use crate::completeness::{AnswerEntry, LogSegment, RecordProof, RecordVerifier, VerifiedPage};
 use crate::consistency::HeldCheckpoint;
-use crate::describe::{ContentText, grouped};
+use crate::describe::grouped;
 use crate::entry::LogEntry;
 use crate::evidence::{FormatError, decode_file, facts, part};
 use crate::hash::{LogHash, TreeHash as _};
+use crate::payload::Disclosure;
 use crate::policy::Policy;
 use crate::report::{CheckName, Completeness, Fact, NotProven, Report, UNPROVEN};
 use crate::rfc3339;
@@ -39,9 +39,6 @@ const PAGE_CHECKS: [CheckName; 17] = [
     CheckName::KeysCarried,
     CheckName::WindowBounds,
 ];
-/// A table shows this much of a payload. The file has all of it.
-const CONTENT_LINES_MAX: usize = 12;
-const CONTENT_CHARACTERS_MAX: usize = 600;
 
 /// A file whose checkpoints, members and registrations have passed their checks.
 pub(super) struct AuditFile<'a> {
@@ -117,7 +114,9 @@ impl AuditFile<'_> {
             });
         }
         let payloads = DisclosedPayloads::open(self.bytes);
-        Ok(builder.finish(self.members.manifest.exported_unix_ns, &|entry| content(entry, payloads.as_ref()?)))
+        let read =
+            |index, commitment: &v1::Commitment| payloads.as_ref().map_or(Disclosure::Absent, |listed| listed.get(index, commitment));
+        Ok(builder.finish(self.members.manifest.exported_unix_ns, &read))
     }
 
     /// Compares the file's tables and report with the rebuilt ones, and returns how many those are.
@@ -218,21 +217,5 @@ fn describe(name: CheckName, audit: &Audit, entries: &EntryVerifier<'_>) -> Stri
         CheckName::PageEntries => "every listed entry is here, and none of another tenant".to_owned(),
         CheckName::WindowBounds => "the period's edges follow from the entries".to_owned(),
         _ => entries.describe(name),
-    }
-}
-
-/// Returns the beginning of an entry's prompt, arguments or result, or why the file lacks it.
-fn content(entry: &LogEntry, payloads: &DisclosedPayloads<'_>) -> Option<String> {
-    let event = entry.event.as_ref()?;
-    let (kind, commitment) = event.payloads.iter().find_map(|commitment| Some((ContentKind::of(event, commitment)?, commitment)))?;
-    match payloads.get(entry.index, commitment) {
-        Disclosure::Content(stored) => {
-            let text = ContentText::new(kind, ContentText::intent_of(event), &stored);
-            let (shown, left_out) = text.excerpt(CONTENT_LINES_MAX, CONTENT_CHARACTERS_MAX);
-            let more = (left_out > 0).then(|| format!("{left_out} more characters"));
-            Some(more.into_iter().chain(text.caveats()).fold(shown.to_owned(), |text, caveat| format!("{text} [{caveat}]")))
-        }
-        Disclosure::ErasedBy(by) => Some(format!("[erased by entry {by}]")),
-        Disclosure::Absent => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Audit files from which a dishonest exporter took something, or in which it swapped something.
 //!
-//! With `PROOFLINE_WRITE_VECTORS=1`, they replace those in `verifier/vectors/audit/`.
+//! With `PROOFLINE_WRITE_VECTORS=1`, those of a ledger that `verifier/vectors/audit/` lacks are added. Recorded ones are never replaced.
 
 use std::{fs, path::Path};
 
@@ -109,8 +109,9 @@ pub(super) fn keep(ledger: &str, stage: &Stage, cases: &[Case<'_>]) {
         index.push(vector);
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    if std::env::var_os("PROOFLINE_WRITE_VECTORS").is_some() {
-        let directory = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../verifier/vectors/audit").join(ledger);
+
+    let directory = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../verifier/vectors/audit").join(ledger);
+    if std::env::var_os("PROOFLINE_WRITE_VECTORS").is_some() && !directory.exists() {
         fs::create_dir_all(&directory).unwrap();
         fs::copy(stage.path("current.policy"), directory.join(format!("{ledger}.policy"))).unwrap();
         for name in index.iter().map(|vector| vector["file"].as_str().unwrap()) {
