@@ -100,7 +100,7 @@ pub(crate) enum Command {
     Agent(agent::AgentCommand),
     /// Connect Claude Code, Codex or Gemini CLI on this machine, and test the connection
     Connect(connect::ConnectArguments),
-    /// Check that the calls of your coding agents are really guarded
+    /// Check the hooks, the relay and the rules that guard your coding agents
     Doctor(doctor::DoctorArguments),
     /// Append and import events; propose an action, and report its outcome
     #[command(subcommand)]

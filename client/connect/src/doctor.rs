@@ -1,12 +1,13 @@
-//! Finds out whether an agent's calls are really guarded: by its settings, by the relay's status, and by two calls through its hook.
+//! Checks an agent's guard: its settings, the relay's status, and two calls through its hook. The agent itself is not run.
 
 mod activity;
 mod self_test;
+mod sources;
 mod switches;
 
 use std::env;
 
-use self::switches::Layers;
+use self::{sources::Environment, switches::Layers};
 use crate::{
     agent::{Agent, Locations},
     hook::{Hook, StatusError},
@@ -25,9 +26,9 @@ pub struct Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckState {
     Passed,
-    /// Calls are guarded, but the record is poorer than it could be.
+    /// The record is poorer than it could be.
     Warning,
-    /// Calls are not guarded, or none can run.
+    /// Calls may not be guarded, or none can run.
     Failed,
 }
 
@@ -47,7 +48,7 @@ impl Check {
 
 /// Runs every check that the earlier ones leave possible. The two calls of the self-test enter the log, and do not run.
 pub async fn diagnose(locations: &Locations) -> Vec<Check> {
-    let layers = match Layers::read(locations) {
+    let layers = match Layers::read(locations, Environment(env::vars_os().collect())) {
         Ok(layers) => layers,
         Err(error) => return vec![Check::failed("Settings", format!("{error:#}"))],
     };

@@ -1,4 +1,4 @@
-//! `proofline doctor`: whether the calls of the user's coding agents are really guarded.
+//! `proofline doctor`: checks the hooks, the relay and the rules that guard the user's coding agents.
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -7,6 +7,9 @@ use proofline_verifier::escape;
 use proofline_views::report::agents::{CheckResult, CheckStatus, DoctorReport};
 
 use crate::{exit::Exit, output::CommandOutput};
+
+const NOT_CHECKED: &str = "Not checked: the options and variables with which an agent is started elsewhere, settings from a server, and \
+    switches that this release does not know.";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Run it in the directory in which you start the agent, whose settings may differ.\n\
@@ -24,13 +27,13 @@ pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
         let locations = Locations::from_environment(agent)?;
         if arguments.agent.is_some() || locations.is_in_use() {
             let own = results(agent, diagnose(&locations).await);
-            text += &format!("{}: {}\n{}\n", agent.name(), if has_failed(&own) { "check failed" } else { "guarded" }, lines(&own));
+            text += &format!("{}: {}\n{}\n", agent.name(), if has_failed(&own) { "check failed" } else { "checks passed" }, lines(&own));
             checks.extend(own);
         }
     }
     ensure!(!checks.is_empty(), "no coding agent has settings in this home: run `proofline connect AGENT` first");
     let exit = if has_failed(&checks) { Exit::Degraded } else { Exit::Done };
-    Ok(CommandOutput::new(text.trim_end().to_owned(), DoctorReport { checks }).with_exit(exit))
+    Ok(CommandOutput::new(text + NOT_CHECKED, DoctorReport { checks }).with_exit(exit))
 }
 
 pub(super) fn results(agent: Agent, checks: Vec<Check>) -> Vec<CheckResult> {

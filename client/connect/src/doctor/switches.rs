@@ -1,14 +1,14 @@
-//! Reads all settings files of an agent, and finds what keeps its hooks from running or from blocking.
+//! Finds what is known to keep an agent's hooks from running or from blocking, in its settings files and in the environment.
 
-use std::{
-    env,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use serde_json::Value;
 
-use super::Check;
+use super::{
+    Check,
+    sources::{Environment, Owner, Source, sources},
+};
 use crate::{
     agent::{Agent, Locations},
     codex_trust,
@@ -25,6 +25,7 @@ const HOOKS: &str = "Hooks";
 pub(super) struct Layers {
     agent: Agent,
     layers: Vec<Layer>,
+    environment: Environment,
     /// The file in which the user has told Gemini CLI not to trust the project.
     distrusted_in: Option<PathBuf>,
 }
@@ -33,15 +34,8 @@ struct Layer {
     file: PathBuf,
     owner: Owner,
     value: Value,
-    /// Why it is not plain JSON.
-    json_error: Option<serde_json::Error>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Owner {
-    User,
-    Project,
-    Administrator,
+    /// Why the agent may skip the file.
+    doubt: Option<String>,
 }
 
 /// One of Proofline's hooks in a file.
@@ -55,22 +49,21 @@ struct InstalledHook<'a> {
 }
 
 impl Layers {
-    pub(super) fn read(locations: &Locations) -> Result<Self> {
-        let (project, managed): (&[&str], &[&str]) = match locations.agent {
-            Agent::ClaudeCode => (&[".claude/settings.json", ".claude/settings.local.json"], &["managed-settings.json"]),
-            Agent::Codex => (&[".codex/config.toml"], &["managed_config.toml", "requirements.toml"]),
-            Agent::GeminiCli => (&[".gemini/settings.json"], &["settings.json"]),
-        };
-        let project = project.iter().map(|name| (locations.project.join(name), Owner::Project)).filter(|(it, _)| *it != locations.settings);
-        let managed = managed.iter().map(|name| (locations.managed.join(name), Owner::Administrator));
+    pub(super) fn read(locations: &Locations, environment: Environment) -> Result<Self> {
+        let agent = locations.agent;
         let mut layers = Vec::new();
-        for (file, owner) in [(locations.settings.clone(), Owner::User)].into_iter().chain(project).chain(managed) {
+        for Source { file, owner, doubt } in sources(locations, &environment)? {
             let Some(text) = read(&file)? else { continue };
-            let value = Document::of_file(locations.agent.format(), &file, Some(&text))?.value()?;
-            let json_error = serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')).err();
-            layers.push(Layer { file, owner, value, json_error });
+            let value = Document::of_file(agent.format(), &file, Some(&text))?.value()?;
+
+            let json_error =
+                serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')).err().filter(|_| agent == Agent::ClaudeCode);
+            let doubt = json_error.map(|error| format!("it is not plain JSON: {error}")).or(doubt);
+            layers.push(Layer { file, owner, value, doubt });
         }
-        Ok(Self { agent: locations.agent, layers, distrusted_in: distrusted_in(locations)? })
+
+        let distrusted_in = distrusted_in(locations, &environment)?;
+        Ok(Self { agent, layers, environment, distrusted_in })
     }
 
     /// Returns the hook before a call, and what is wrong with the settings.
@@ -85,7 +78,7 @@ impl Layers {
         let in_file = installed.faults(agent).into_iter().map(|fault| format!("The hook in {file} {fault}. {reconnect}"));
         let mut checks: Vec<_> = in_file.chain(self.switched_off(&installed)).map(|detail| Check::failed(HOOKS, detail)).collect();
         if checks.is_empty() {
-            checks.push(Check::passed(HOOKS, format!("Installed in {file}")));
+            checks.push(Check::passed(HOOKS, format!("Installed in {file}; no known setting or variable switches it off")));
         }
         for event in agent.events().iter().filter(|event| self.find(event).is_none()) {
             checks.push(Check::warning(HOOKS, format!("There is no `{event}` hook, so the record is incomplete. {reconnect}")));
@@ -105,7 +98,10 @@ impl Layers {
 
     /// Looks only in the user's and the administrator's files: the hook is going to be run, and anybody can write a project's.
     fn find(&self, event: &str) -> Option<InstalledHook<'_>> {
-        self.layers.iter().rev().filter(|layer| layer.owner != Owner::Project).find_map(|layer| {
+        let mut layers: Vec<_> = self.layers.iter().rev().filter(|layer| layer.owner != Owner::Project).collect();
+        layers.sort_by_key(|layer| layer.doubt.is_some());
+
+        layers.into_iter().find_map(|layer| {
             groups(&layer.value, event).iter().enumerate().rev().find_map(|(of_group, group)| {
                 handlers(group).iter().enumerate().find_map(|(of_handler, handler)| {
                     Some(InstalledHook {
@@ -125,62 +121,108 @@ impl Layers {
         self.layers.iter().rev().find_map(|layer| Some((lookup(&layer.value, path)?, layer)))
     }
 
+    /// Returns the values that may be in force: those of files that the agent may skip, down to the first of one that it reads.
+    fn possible_values(&self, path: &[&str]) -> Vec<(&Value, &Layer)> {
+        let mut values = Vec::new();
+        for layer in self.layers.iter().rev() {
+            let Some(value) = lookup(&layer.value, path) else { continue };
+            values.push((value, layer));
+            if layer.doubt.is_none() {
+                break;
+            }
+        }
+        values
+    }
+
+    /// Describes a setting if it may have a value that switches the hook off.
+    fn switch(&self, path: &[&str], is_off: impl Fn(&Value, Owner) -> bool) -> Option<String> {
+        let (value, layer) = self.possible_values(path).into_iter().find(|(value, layer)| is_off(value, layer.owner))?;
+        Some(format!("`{}` is {value} in {}, which switches the hook off", path.join("."), layer.file.display()))
+    }
+
     fn switched_off(&self, installed: &InstalledHook<'_>) -> Vec<String> {
         let is_users = installed.layer.owner == Owner::User;
-        let switch = |path: &[&str], off: Value, applies: &dyn Fn(&Layer) -> bool| {
-            let (_, layer) = self.setting(path).filter(|(value, layer)| **value == off && applies(layer))?;
-            Some(format!("`{}` is {off} in {}, so the hook does not run", path.join("."), layer.file.display()))
+        let is_false = |value: &Value, _: Owner| *value == false;
+        let excludes_users = |value: &Value, owner: Owner| *value == true && is_users && owner == Owner::Administrator;
+
+        let mut found = match self.agent {
+            Agent::ClaudeCode => vec![
+                self.switch(&["disableAllHooks"], |value, owner| *value == true && (is_users || owner == Owner::Administrator)),
+                self.switch(&["allowManagedHooksOnly"], excludes_users),
+                self.plugin_only_hooks().filter(|_| is_users),
+                self.claude_mode("CLAUDE_CODE_SIMPLE"),
+                self.claude_mode("CLAUDE_CODE_SAFE_MODE").filter(|_| is_users),
+                self.claude_mode("CLAUDE_CODE_RESTRICTED").filter(|_| is_users),
+                self.forbidden_url(&installed.hook),
+            ],
+            Agent::Codex => vec![
+                self.switch(&["features", "hooks"], is_false),
+                self.switch(&["features", "codex_hooks"], is_false),
+                self.switch(&["allow_managed_hooks_only"], excludes_users),
+                self.distrust(installed).filter(|_| is_users),
+                self.setting(CODEX_TERMINAL)
+                    .is_none_or(|(value, _)| *value != false)
+                    .then(|| "`features.unified_exec_tty` is not false, so Codex can type commands into a shell without a hook".to_owned()),
+            ],
+            Agent::GeminiCli => {
+                vec![self.switch(&["hooksConfig", "enabled"], is_false), self.untrusted_folder(), self.disabled_by_name(installed)]
+            }
         };
-        let excludes_users = |layer: &Layer| is_users && layer.owner == Owner::Administrator;
-        let found =
-            match self.agent {
-                Agent::ClaudeCode => vec![
-                    switch(&["disableAllHooks"], true.into(), &|layer| is_users || layer.owner == Owner::Administrator),
-                    switch(&["allowManagedHooksOnly"], true.into(), &excludes_users),
-                    switch(&["env", "CLAUDE_CODE_SIMPLE"], "1".into(), &|_| true),
-                    env::var("CLAUDE_CODE_SIMPLE")
-                        .is_ok_and(|it| it == "1")
-                        .then(|| "CLAUDE_CODE_SIMPLE is set, so the hook does not run".to_owned()),
-                    self.forbidden_url(&installed.hook),
-                    installed.layer.json_error.as_ref().map(|error| {
-                        format!("Claude Code ignores {}, because it is not plain JSON: {error}", installed.layer.file.display())
-                    }),
-                ],
-                Agent::Codex => vec![
-                    switch(&["features", "hooks"], false.into(), &|_| true),
-                    switch(&["features", "codex_hooks"], false.into(), &|_| true),
-                    switch(&["allow_managed_hooks_only"], true.into(), &excludes_users),
-                    self.distrust(installed).filter(|_| is_users),
-                    self.setting(CODEX_TERMINAL).is_none_or(|(value, _)| *value != false).then(|| {
-                        "`features.unified_exec_tty` is not false, so Codex can type commands into a shell without a hook".to_owned()
-                    }),
-                ],
-                Agent::GeminiCli => {
-                    let names =
-                        [installed.handler.get("name"), installed.handler.get("command"), Some(&Value::from(NAME))].map(|it| it.cloned());
-                    let disables = |layer: &&Layer| {
-                        let disabled = lookup(&layer.value, &["hooksConfig", "disabled"]).and_then(Value::as_array);
-                        disabled.is_some_and(|disabled| names.iter().flatten().any(|name| disabled.contains(name)))
-                    };
-                    vec![
-                        switch(&["hooksConfig", "enabled"], false.into(), &|_| true),
-                        self.untrusted_folder(),
-                        self.layers
-                            .iter()
-                            .find(disables)
-                            .map(|layer| format!("`hooksConfig.disabled` lists the hook in {}", layer.file.display())),
-                    ]
-                }
-            };
+
+        let Layer { file, doubt, .. } = installed.layer;
+        found.push(doubt.as_ref().map(|doubt| format!("The agent may ignore {}, because {doubt}", file.display())));
         found.into_iter().flatten().collect()
     }
 
+    /// Describes a variable that puts Claude Code into a mode without the hook. Settings files can set variables too.
+    fn claude_mode(&self, variable: &str) -> Option<String> {
+        let is_on = |text: &str| ["1", "true", "yes", "on"].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
+        if self.environment.get(variable).is_some_and(|value| is_on(&value.to_string_lossy())) {
+            return Some(format!("{variable} is set, which switches the hook off"));
+        }
+        self.switch(&["env", variable], |value, _| value.as_str().map_or_else(|| is_on(&value.to_string()), is_on))
+    }
+
+    /// The lists of several files add up, and Claude Code takes an invalid value for `true`.
+    fn plugin_only_hooks(&self) -> Option<String> {
+        const KEY: &str = "strictPluginOnlyCustomization";
+        let mut is_below_list = false;
+
+        for layer in self.layers.iter().rev().filter(|layer| layer.owner == Owner::Administrator) {
+            let Some(value) = layer.value.get(KEY) else { continue };
+            let locks_hooks = match value {
+                Value::Array(surfaces) => surfaces.iter().any(|surface| surface == "hooks"),
+                _ if is_below_list => return None,
+                other => *other != false,
+            };
+            if locks_hooks {
+                return Some(format!("`{KEY}` is {value} in {}, which switches the hook off", layer.file.display()));
+            }
+            if layer.doubt.is_none() && !value.is_array() {
+                return None;
+            }
+            is_below_list |= layer.doubt.is_none();
+        }
+        None
+    }
+
+    fn disabled_by_name(&self, installed: &InstalledHook<'_>) -> Option<String> {
+        let own_name = Value::from(NAME);
+        let names = [installed.handler.get("name"), installed.handler.get("command"), Some(&own_name)];
+        let disables = |layer: &&Layer| {
+            let disabled = lookup(&layer.value, &["hooksConfig", "disabled"]).and_then(Value::as_array);
+            disabled.is_some_and(|disabled| names.iter().flatten().any(|name| disabled.contains(name)))
+        };
+        self.layers.iter().find(disables).map(|layer| format!("`hooksConfig.disabled` lists the hook in {}", layer.file.display()))
+    }
+
     fn untrusted_folder(&self) -> Option<String> {
-        let is = |name: &str, value: &str| env::var(name).is_ok_and(|it| it == value);
+        let is = |name: &str, expected: &str| self.environment.get(name).is_some_and(|value| value == expected);
         let cause = if is("GEMINI_RESTRICTED_MODE", "true") || is("GEMINI_CLI_TRUST_WORKSPACE", "false") {
             "the environment".to_owned()
         } else {
-            let is_asked = self.setting(&["security", "folderTrust", "enabled"]).is_none_or(|(value, _)| *value != false);
+            let asks = self.possible_values(&["security", "folderTrust", "enabled"]);
+            let is_asked = asks.last().is_none_or(|(_, layer)| layer.doubt.is_some()) || asks.iter().any(|(value, _)| **value != false);
             self.distrusted_in.as_ref().filter(|_| is_asked && !is("GEMINI_CLI_TRUST_WORKSPACE", "true"))?.display().to_string()
         };
         Some(format!("Gemini CLI runs no hooks in a folder that it does not trust, and {cause} marks this one so"))
@@ -233,11 +275,12 @@ impl InstalledHook<'_> {
 }
 
 /// Of the folders in Gemini CLI's list that contain the project, the one with the longest path decides.
-fn distrusted_in(locations: &Locations) -> Result<Option<PathBuf>> {
+fn distrusted_in(locations: &Locations, environment: &Environment) -> Result<Option<PathBuf>> {
     if locations.agent != Agent::GeminiCli {
         return Ok(None);
     }
-    let file = locations.settings.with_file_name("trustedFolders.json");
+    let file =
+        environment.path("GEMINI_CLI_TRUSTED_FOLDERS_PATH").unwrap_or_else(|| locations.settings.with_file_name("trustedFolders.json"));
     let folders = Document::of_file(locations.agent.format(), &file, read(&file)?.as_deref())?.value()?;
     let applies = |(folder, level): &(&String, &Value)| {
         let folder = Path::new(folder);
@@ -256,23 +299,155 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, os::unix::fs::PermissionsExt as _};
+
+    use tempfile::TempDir;
 
     use super::*;
     use crate::{doctor::CheckState, install::Installation, settings::Settings};
 
+    /// The directories of a connected agent.
+    struct Home {
+        root: TempDir,
+        locations: Locations,
+    }
+
+    impl Home {
+        fn connect(agent: Agent) -> Self {
+            let root = tempfile::tempdir().unwrap();
+            let [settings, state, managed, project] = ["user", "state", "etc", "project"].map(|name| root.path().join(name));
+            let locations = Locations { agent, settings, state, managed, project };
+
+            let hook = Hook::command(agent, Path::new("/opt/proofline-relay"), "http://127.0.0.1:7460", None).unwrap();
+            Installation::connect(&locations, &Settings { agent, hook, telemetry: None }, None).unwrap().settings.apply().unwrap();
+            Self { root, locations }
+        }
+
+        /// Everybody can write to the file, whoever runs the test.
+        fn change(&self, file: &str, change: impl Fn(String) -> String) {
+            let file = self.root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(&file, change(read(&file).unwrap().unwrap_or_default())).unwrap();
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+        }
+
+        /// Returns the checks that fail with a variable such as `NAME=~/file`.
+        fn failures(&self, variable: &str) -> Vec<String> {
+            let variable = variable.replace('~', self.root.path().to_str().unwrap());
+            let environment = Environment(variable.split_once('=').map(|(name, value)| (name.into(), value.into())).into_iter().collect());
+
+            let (_, checks) = Layers::read(&self.locations, environment).unwrap().check();
+            checks.into_iter().filter(|check| check.state == CheckState::Failed).map(|check| check.detail).collect()
+        }
+    }
+
     /// Connects an agent, changes a file, and returns the checks that fail.
     fn failures(agent: Agent, file: &str, change: impl Fn(String) -> String) -> Vec<String> {
-        let directory = tempfile::tempdir().unwrap();
-        let [settings, state, managed, project] = ["user", "state", "etc", "project"].map(|name| directory.path().join(name));
-        let locations = Locations { agent, settings, state, managed, project };
-        let hook = Hook::command(agent, Path::new("/opt/proofline-relay"), "http://127.0.0.1:7460", None).unwrap();
-        Installation::connect(&locations, &Settings { agent, hook, telemetry: None }, None).unwrap().settings.apply().unwrap();
-        let file = directory.path().join(file);
-        fs::create_dir_all(file.parent().unwrap()).unwrap();
-        fs::write(&file, change(read(&file).unwrap().unwrap_or_default())).unwrap();
-        let (_, checks) = Layers::read(&locations).unwrap().check();
-        checks.into_iter().filter(|check| check.state == CheckState::Failed).map(|check| check.detail).collect()
+        let home = Home::connect(agent);
+        home.change(file, change);
+        home.failures("")
+    }
+
+    /// A variable, files with their content, and a part of the one failure, or nothing if there is none.
+    type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
+
+    #[track_caller]
+    fn assert_cases(agent: Agent, cases: &[Case<'_>]) {
+        for (variable, files, expected) in cases {
+            let home = Home::connect(agent);
+            for (file, text) in *files {
+                home.change(file, |_| (*text).to_owned());
+            }
+
+            let found = home.failures(variable);
+            assert_eq!(found.len(), usize::from(!expected.is_empty()), "{variable} {files:?}: {found:?}");
+            assert!(found.iter().all(|failure| failure.contains(expected)), "{variable} {files:?}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn modes_of_claude_code_are_read_as_it_reads_them() {
+        const PROJECT: &str = "project/.claude/settings.json";
+        let cases: &[Case<'_>] = &[
+            ("CLAUDE_CODE_SIMPLE=1", &[], "CLAUDE_CODE_SIMPLE"),
+            ("CLAUDE_CODE_SIMPLE= True ", &[], "CLAUDE_CODE_SIMPLE"),
+            ("CLAUDE_CODE_SAFE_MODE=YES", &[], "CLAUDE_CODE_SAFE_MODE"),
+            ("CLAUDE_CODE_RESTRICTED=on", &[], "CLAUDE_CODE_RESTRICTED"),
+            ("CLAUDE_CODE_SAFE_MODE=0", &[], ""),
+            ("CLAUDE_CODE_SIMPLE=off", &[], ""),
+            ("", &[(PROJECT, r#"{"env": {"CLAUDE_CODE_SIMPLE": "True"}}"#)], "env.CLAUDE_CODE_SIMPLE"),
+            ("", &[(PROJECT, r#"{"env": {"CLAUDE_CODE_SAFE_MODE": 1}}"#)], "env.CLAUDE_CODE_SAFE_MODE"),
+            ("", &[(PROJECT, r#"{"env": {"CLAUDE_CODE_SAFE_MODE": false}}"#)], ""),
+        ];
+        assert_cases(Agent::ClaudeCode, cases);
+    }
+
+    #[test]
+    fn managed_settings_of_claude_code_include_the_drop_ins() {
+        const MAIN: &str = "etc/managed-settings.json";
+        const FIRST: &str = "etc/managed-settings.d/10.json";
+        const SECOND: &str = "etc/managed-settings.d/20.json";
+        const OFF: &str = r#"{"disableAllHooks": true}"#;
+        const ON: &str = r#"{"disableAllHooks": false}"#;
+        let [all, none, hooks, skills, invalid] = ["true", "false", r#"["mcp", "hooks"]"#, r#"["skills"]"#, r#""yes""#]
+            .map(|value| format!(r#"{{"strictPluginOnlyCustomization": {value}}}"#));
+
+        let cases: &[Case<'_>] = &[
+            ("", &[(MAIN, ON), (FIRST, ON), (SECOND, OFF)], "20.json"),
+            ("", &[(MAIN, OFF), (FIRST, OFF), (SECOND, ON)], ""),
+            ("", &[(FIRST, OFF), (SECOND, "// A comment\n{\"disableAllHooks\": false}")], "10.json"),
+            ("", &[("etc/managed-settings.d/.hidden.json", OFF), ("etc/managed-settings.d/10.json.bak", OFF)], ""),
+            ("CLAUDE_CODE_MANAGED_SETTINGS_PATH=~/other", &[("other/managed-settings.d/10.json", OFF)], "other"),
+            ("CLAUDE_CODE_MANAGED_SETTINGS_PATH=~/other", &[(MAIN, OFF), ("other/managed-settings.json", ON)], "etc"),
+            ("", &[(MAIN, &all)], "strictPluginOnlyCustomization"),
+            ("", &[(MAIN, &invalid)], "strictPluginOnlyCustomization"),
+            ("", &[(FIRST, &hooks), (SECOND, &skills)], "10.json"),
+            ("", &[(FIRST, &all), (SECOND, &skills)], ""),
+            ("", &[(FIRST, &hooks), (SECOND, &none)], ""),
+            ("", &[("project/.claude/settings.json", &all)], ""),
+        ];
+        assert_cases(Agent::ClaudeCode, cases);
+    }
+
+    #[test]
+    fn a_managed_hook_survives_what_switches_off_only_those_of_users() {
+        let home = Home::connect(Agent::ClaudeCode);
+        let installed = fs::read_to_string(&home.locations.settings).unwrap();
+        home.change("etc/managed-settings.d/10.json", |_| installed.clone());
+        home.change("etc/managed-settings.json", |_| r#"{"strictPluginOnlyCustomization": true}"#.to_owned());
+
+        let variables = ["CLAUDE_CODE_SAFE_MODE=1", "CLAUDE_CODE_RESTRICTED=1", "CLAUDE_CODE_SIMPLE=1"];
+        assert_eq!(variables.map(|variable| home.failures(variable).len()), [0, 0, 1]);
+    }
+
+    #[test]
+    fn variables_of_gemini_cli_name_other_files() {
+        const SYSTEM: &str = "GEMINI_CLI_SYSTEM_SETTINGS_PATH=~/other/system.json";
+        const PROJECT: &str = "project/.gemini/settings.json";
+        const OFF: &str = r#"{"hooksConfig": {"enabled": false}}"#;
+        const ON: &str = r#"{"hooksConfig": {"enabled": true}}"#;
+        let cases: &[Case<'_>] = &[
+            (SYSTEM, &[("other/system.json", OFF)], "system.json"),
+            (SYSTEM, &[("other/system-defaults.json", OFF)], "system-defaults.json"),
+            (SYSTEM, &[("etc/settings.json", OFF)], ""),
+            (SYSTEM, &[(PROJECT, OFF), ("other/system.json", ON)], PROJECT),
+            ("GEMINI_CLI_SYSTEM_DEFAULTS_PATH=~/defaults.json", &[("defaults.json", OFF)], "defaults.json"),
+            ("", &[("etc/system-defaults.json", OFF)], "system-defaults.json"),
+            ("", &[("etc/system-defaults.json", OFF), (PROJECT, ON)], ""),
+            ("GEMINI_CLI_TRUSTED_FOLDERS_PATH=~/folders.json", &[("folders.json", r#"{"/": "DO_NOT_TRUST"}"#)], "folders.json"),
+        ];
+        assert_cases(Agent::GeminiCli, cases);
+    }
+
+    #[test]
+    fn a_hook_does_not_count_in_a_file_that_the_agent_may_skip() {
+        let home = Home::connect(Agent::GeminiCli);
+        let installed = fs::read_to_string(&home.locations.settings).unwrap();
+        home.change("etc/settings.json", |_| installed.clone());
+        assert_eq!(home.failures(""), [""; 0]);
+
+        home.change("user", |_| "{}".to_owned());
+        assert!(matches!(home.failures("").as_slice(), [only] if only.contains("others than root")));
     }
 
     #[test]

@@ -57,8 +57,8 @@ pub struct CheckResult {
 #[serde(rename_all = "snake_case")]
 pub enum CheckStatus {
     Ok,
-    /// Calls are guarded, but the record is poorer than it could be.
+    /// The record is poorer than it could be.
     Warning,
-    /// Calls are not guarded, or none can run.
+    /// Calls may not be guarded, or none can run.
     Failed,
 }
