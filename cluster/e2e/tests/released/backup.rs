@@ -1,4 +1,4 @@
-//! The backup and the feed that release 0.2.0 wrote: later runs continue them, and the backup restores.
+//! The backup and the feed that a release wrote: later runs continue them, and the backup restores.
 
 use std::{fs, path::Path, process::Command};
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{Version, lacks, say, stored::StoredCluster, succeed, today};
 
-const SIGNERS: &str = "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
+pub(crate) const SIGNERS: &str = "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
 
 fn flip_a_bit(path: &Path) {
     let mut content = fs::read(path).unwrap();
@@ -25,16 +25,20 @@ fn feed_ids(directory: &Path) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["metadata"]["uid"].take()).collect()
 }
 
-#[test]
-fn the_offline_check_finds_a_changed_bit_in_every_file() {
-    let release = Version::V0_2.unpack(&["backup"]);
+for_each_release!(the_offline_check_finds_a_changed_bit_in_every_file, since 0.2);
+fn the_offline_check_finds_a_changed_bit_in_every_file(version: Version) {
+    let release = version.unpack(&["backup"]);
     let check = || {
         let mut command = Command::new(today("proofline"));
         command.arg("backup").arg(release.path("backup")).args(["--check", "--output", "json", "--policy"]);
-        say(command.arg(Version::V0_2.file("policy.txt"))).json().remove(0)
+        say(command.arg(version.file("policy.txt"))).json().remove(0)
     };
-    assert_eq!(lacks(&json!({ "exit_code": 0, "logs": "2", "entries": "636" }), &check(), &[]), [""; 0]);
-    let listed = succeed(Command::new("find").args([".", "-type", "f", "-not", "-name", ".lock"]).current_dir(release.path("backup"))).out;
+    let entries = if version == Version::V0_2 { "636" } else { "628" };
+    assert_eq!(lacks(&json!({ "exit_code": 0, "logs": "2", "entries": entries }), &check(), &[]), [""; 0]);
+
+    // Only a restore reads the payloads, and a run writes the inventory anew.
+    let files = [".", "-type", "f", "-not", "-name", ".lock", "-not", "-name", "inventory", "-not", "-path", "./payloads/*"];
+    let listed = succeed(Command::new("find").args(files).current_dir(release.path("backup"))).out;
     assert_eq!(check()["files"], listed.lines().count().to_string());
     for file in listed.lines().map(|line| line.trim_start_matches("./")) {
         let path = release.path("backup").join(file);
@@ -45,15 +49,22 @@ fn the_offline_check_finds_a_changed_bit_in_every_file() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_repair() {
-    let stored = StoredCluster::unpack(Version::V0_2, &["backup", "siem"]).await;
+for_each_release!(async feed_and_backup_continue_and_the_backup_restores_before_and_after_a_repair, since 0.2);
+async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_repair(version: Version) {
+    let has_payloads = version >= Version::V0_3;
+    let (archives, back_up, source): (&[&str], _, _) = if has_payloads {
+        (&["backup", "siem", "backup-keys"], "backup backup --payloads --keys backup-keys", "../backup --payload-keys ../backup-keys")
+    } else {
+        (&["backup", "siem"], "backup backup", "../backup")
+    };
+
+    let stored = StoredCluster::unpack(version, archives).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let recover = |line: &str| {
         succeed(Command::new(today("proofline-node")).arg("recover").args(line.split(' ')).current_dir(&stored.plan.root));
     };
     let (untouched, _) = cluster.add_node().unwrap();
-    recover(&format!("plan --config {}.toml --backup ../backup --reason trial --out trial", untouched.name));
+    recover(&format!("plan --config {}.toml --backup {source} --reason trial --out trial", untouched.name));
 
     let old_lines = feed_ids(&stored.release.path("siem")).len();
     for directory in ["siem", "fresh"] {
@@ -64,11 +75,11 @@ async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_rep
 
     let damaged = ["archive/tile/entries/001", "genesis.bin", "signatures/0/0/000000"];
     damaged.iter().for_each(|file| flip_a_bit(&stored.release.path("backup").join(file)));
-    assert_eq!(stored.answer("backup backup")["repaired"], json!(damaged));
+    assert_eq!(stored.answer(back_up)["repaired"], json!(damaged));
     // The programs of both releases may take turns.
-    let by_old = succeed(&mut stored.command(&Version::V0_2.program("proofline"), "backup backup")).json().remove(0);
+    let by_old = succeed(&mut stored.command(&version.program("proofline"), back_up)).json().remove(0);
     stored.answer("backup backup --check");
-    let by_new = stored.answer("backup backup");
+    let by_new = stored.answer(back_up);
     assert_eq!(by_new["repaired"], json!([]));
     assert!(by_old.as_object().unwrap().keys().all(|field| by_new.get(field).is_some()), "{by_old} {by_new}");
     assert_eq!(stored.answer("backup backup --check")["entries"], by_new["entries"]);
@@ -76,7 +87,7 @@ async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_rep
     let session = stored.answer("session show run-42");
     cluster.stop_all().await.unwrap();
     let (node, _) = cluster.add_node().unwrap();
-    recover(&format!("plan --config {}.toml --backup ../backup --reason flood --out plan", node.name));
+    recover(&format!("plan --config {}.toml --backup {source} --reason flood --out plan", node.name));
     stored.answer(&format!("log sign cluster/plan/order --yes {SIGNERS}"));
     cluster.plan.new_peer_root(&node).unwrap();
     recover(&format!("begin --config {}.toml --plan plan", node.name));
@@ -85,5 +96,8 @@ async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_rep
     stored.answer("node policy --out all.policy");
     fs::copy(stored.release.path("all.policy"), stored.plan.policy()).unwrap();
     assert_eq!(stored.answer("session show run-42")["entries"], session["entries"]);
+    if has_payloads {
+        stored.assert_content_as_left();
+    }
     cluster.stop_all().await.unwrap();
 }

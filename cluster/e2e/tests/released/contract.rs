@@ -71,7 +71,7 @@ fn required(usage: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
-    let files = [Version::V0_1, Version::V0_2].map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
+    let files = Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
     assert!(files.iter().all(|lines| lines.lines().count() > 100));
     let mut helps = BTreeMap::new();
     for line in files.iter().flat_map(|lines| lines.lines()) {
@@ -91,7 +91,7 @@ fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
 }
 
 #[test]
-fn a_plan_that_names_apply_version_1_gives_the_genesis_and_the_policy_that_it_gave() {
+fn a_plan_that_names_an_apply_version_gives_the_genesis_and_the_policy_that_it_gave() {
     let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| hex::encode(SigningKey::from_bytes(&[seed; 32]).verifying_key().as_bytes()));
     let plan = format!(
         r#"origin = "ledger.example/agents"
@@ -112,10 +112,12 @@ fn a_plan_that_names_apply_version_1_gives_the_genesis_and_the_policy_that_it_ga
         ["genesis", "policy"].map(|name| fs::read(directory.path().join(name)).unwrap())
     };
     let old = made_by(&Version::V0_1.program("proofline"), &plan);
-    assert_eq!(made_by(&today("proofline"), &format!("apply_version = 1\n{plan}")), old);
     assert_ne!(made_by(&today("proofline"), &plan), old, "without the key, the ledger begins under a later version");
-    let old = made_by(&Version::V0_2.program("proofline"), &plan);
-    assert_eq!(made_by(&today("proofline"), &format!("apply_version = 2\n{plan}")), old);
+
+    for version in Version::ALL {
+        let named = format!("apply_version = {}\n{plan}", version.apply_version());
+        assert_eq!(made_by(&today("proofline"), &named), made_by(&version.program("proofline"), &plan), "{version:?}");
+    }
 }
 
 /// Returns the JSON paths at which an OpenAPI document lacks a route, member, status or value of an older one, or requires more.
@@ -139,10 +141,10 @@ fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
     }
 }
 
-#[test]
-fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less() {
+for_each_release!(the_relay_takes_every_request_that_it_took_and_answers_with_no_less, since 0.2);
+fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less(version: Version) {
     let read = |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
-    let old = read(&Version::V0_2.file("openapi.yaml"));
+    let old = read(&version.file("openapi.yaml"));
     // The relay's own tests compare this file with its code.
     let mut new = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/relay/openapi.yaml"));
     assert_eq!(breaking_changes("", &old, &new), [""; 0]);

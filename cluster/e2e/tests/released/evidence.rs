@@ -23,6 +23,12 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
             ("run-42.evidence.zip", "policy-log-0.txt", true),
             ("two-logs.evidence.zip", "policy.txt", true),
         ],
+        Version::V0_3 => &[
+            ("run-42.evidence.zip", "policy.txt", true),
+            ("run-42.evidence.zip", "policy-log-0.txt", true),
+            ("two-logs.evidence.zip", "policy.txt", true),
+            ("year.audit.zip", "policy.txt", true),
+        ],
     }
 }
 
@@ -44,21 +50,21 @@ fn every_file_of_evidence_gets_the_same_verdict(version: Version) {
     }
 }
 
-#[test]
-fn a_kept_checkpoint_is_still_trusted() {
-    for (version, note, policy) in
-        [(Version::V0_1, "last.checkpoint", "policy.txt"), (Version::V0_2, "log-0.checkpoint", "policy-log-0.txt")]
-    {
-        let read = |name| std::fs::read(version.file(name)).unwrap();
-        Policy::parse(&read(policy)).unwrap().verify_checkpoint(&read(note)).unwrap();
-    }
+for_each_release!(a_kept_checkpoint_is_still_trusted);
+fn a_kept_checkpoint_is_still_trusted(version: Version) {
+    let (note, policy) = match version {
+        Version::V0_1 => ("last.checkpoint", "policy.txt"),
+        Version::V0_2 | Version::V0_3 => ("log-0.checkpoint", "policy-log-0.txt"),
+    };
+    let read = |name| std::fs::read(version.file(name)).unwrap();
+    Policy::parse(&read(policy)).unwrap().verify_checkpoint(&read(note)).unwrap();
 }
 
 for_each_release!(an_archive_is_checked_and_replayed_as_before);
 fn an_archive_is_checked_and_replayed_as_before(version: Version) {
     let (packed, archive) = match version {
         Version::V0_1 => ("archive", "archive"),
-        Version::V0_2 => ("backup", "backup/archive"),
+        Version::V0_2 | Version::V0_3 => ("backup", "backup/archive"),
     };
     let release = version.unpack(&[packed]);
     let (archive, policy) = (release.path(archive), version.file("policy.txt"));

@@ -4,34 +4,33 @@
 //! Those of 0.1.0 are at its top, and those of each later release in a folder named after its commit.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, unreachable_pub)]
 
-/// Makes two tests of a function that takes a [`Version`].
+/// Makes a test for each release of a function that takes a [`Version`]. With `since`, earlier releases lack what it tests.
 macro_rules! for_each_release {
-    (async $test:ident) => {
+    (@since 0.1, $($rest:tt)*) => { for_each_release!(@tests [v0_1 V0_1, v0_2 V0_2, v0_3 V0_3] $($rest)*); };
+    (@since 0.2, $($rest:tt)*) => { for_each_release!(@tests [v0_2 V0_2, v0_3 V0_3] $($rest)*); };
+    (@since 0.3, $($rest:tt)*) => { for_each_release!(@tests [v0_3 V0_3] $($rest)*); };
+    (@tests [$($name:ident $version:ident),*] async $test:ident) => {
         mod $test {
-            #[tokio::test(flavor = "multi_thread")]
-            async fn v0_1() {
-                super::$test(crate::Version::V0_1).await;
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn v0_2() {
-                super::$test(crate::Version::V0_2).await;
-            }
+            $(
+                #[tokio::test(flavor = "multi_thread")]
+                async fn $name() {
+                    super::$test(crate::Version::$version).await;
+                }
+            )*
         }
     };
-    ($test:ident) => {
+    (@tests [$($name:ident $version:ident),*] $test:ident) => {
         mod $test {
-            #[test]
-            fn v0_1() {
-                super::$test(crate::Version::V0_1);
-            }
-
-            #[test]
-            fn v0_2() {
-                super::$test(crate::Version::V0_2);
-            }
+            $(
+                #[test]
+                fn $name() {
+                    super::$test(crate::Version::$version);
+                }
+            )*
         }
     };
+    ($($test:ident)+, since $first:tt) => { for_each_release!(@since $first, $($test)+); };
+    ($($test:ident)+) => { for_each_release!(@since 0.1, $($test)+); };
 }
 
 mod backup;
@@ -44,6 +43,7 @@ mod payloads;
 mod relay;
 mod rules;
 mod stored;
+mod unrecorded;
 mod upgrade;
 
 use std::{
@@ -51,27 +51,41 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
-    sync::OnceLock,
+    sync::{LazyLock, OnceLock},
 };
 
-use proofline_cluster::Binaries;
+use proofline_cluster::{Binaries, Plan, Port};
 use serde_json::Value;
 use tempfile::TempDir;
 
+/// The stored clusters have fixed ports. They are reserved for the whole run, so that no new cluster draws one.
+static STORED_PORTS: LazyLock<Vec<Port>> = LazyLock::new(|| {
+    let nodes = Version::ALL.into_iter().flat_map(|version| {
+        let root = tempfile::tempdir().unwrap();
+        version.extract("cluster", root.path());
+        Plan::load(&root.path().join("cluster")).unwrap().nodes
+    });
+    nodes.flat_map(|node| [node.peer, node.client, node.tiles]).filter_map(Port::keep).collect()
+});
+
 /// A release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
     V0_1,
     V0_2,
+    V0_3,
 }
 
 impl Version {
+    pub(crate) const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+
     /// A file that the release left.
     pub(crate) fn file(self, name: &str) -> PathBuf {
         let directory = std::env::var_os("PROOFLINE_RELEASED").expect("PROOFLINE_RELEASED names what the releases left");
         let folder = match self {
             Self::V0_1 => "",
             Self::V0_2 => "7fd4103",
+            Self::V0_3 => "4699202e",
         };
         let file = Path::new(&directory).join(folder).join(name);
         assert!(file.exists(), "{} is not there", file.display());
@@ -83,12 +97,18 @@ impl Version {
         match self {
             Self::V0_1 => 1,
             Self::V0_2 => 2,
+            Self::V0_3 => 3,
         }
+    }
+
+    /// The tool map of its `traces.jsonl.gz`.
+    pub(crate) fn import_tools(self) -> PathBuf {
+        self.file(if self >= Self::V0_3 { "sample-tools.toml" } else { "airline-tools.toml" })
     }
 
     /// The directory of its programs, which are unpacked once for all tests.
     pub(crate) fn programs(self) -> &'static Path {
-        static UNPACKED: [OnceLock<PathBuf>; 2] = [const { OnceLock::new() }; 2];
+        static UNPACKED: [OnceLock<PathBuf>; Version::ALL.len()] = [const { OnceLock::new() }; Version::ALL.len()];
         UNPACKED[self as usize].get_or_init(|| {
             let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{self:?}"));
             fs::create_dir_all(&directory).unwrap();
@@ -102,6 +122,8 @@ impl Version {
     }
 
     pub(crate) fn unpack(self, archives: &[&str]) -> Release {
+        LazyLock::force(&STORED_PORTS);
+
         let root = tempfile::tempdir().unwrap();
         archives.iter().for_each(|archive| self.extract(archive, root.path()));
         Release { version: self, root }

@@ -1,4 +1,4 @@
-//! The Python and TypeScript packages of release 0.2.0: they work with today's relay, and their tests pass with today's packages.
+//! The Python and TypeScript packages of a release: they work with today's relay, and their tests pass with today's packages.
 
 use std::{
     fs,
@@ -37,6 +37,16 @@ static NODE_MODULES: LazyLock<PathBuf> = LazyLock::new(|| {
     Path::new(tools.trim()).join("node_modules")
 });
 
+/// Installed once for all tests.
+static PYTEST: LazyLock<PathBuf> = LazyLock::new(|| {
+    let tools = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pytest");
+    if !tools.join("bin/pytest").exists() {
+        succeed(Command::new("python3").args(["-m", "venv"]).arg(&tools));
+        succeed(Command::new(tools.join("bin/pip")).args(["install", "--quiet", "pytest"]));
+    }
+    tools.join("bin/pytest")
+});
+
 fn checkout(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
@@ -56,8 +66,8 @@ fn tsc(package: &Path, arguments: &[&str]) {
 pub(crate) struct Released(Release);
 
 impl Released {
-    pub(crate) fn build() -> Self {
-        let release = Version::V0_2.unpack(&["packages"]);
+    pub(crate) fn build(version: Version) -> Self {
+        let release = version.unpack(&["packages"]);
         tsc(&release.path("client/typescript"), &["--project", "tsconfig.package.json", "--noCheck", "--declaration", "false"]);
         Self(release)
     }
@@ -74,21 +84,16 @@ impl Released {
     }
 }
 
-#[test]
-fn the_python_tests_of_the_release_pass_with_todays_package() {
-    let tools = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pytest");
-    if !tools.join("bin/pytest").exists() {
-        succeed(Command::new("python3").args(["-m", "venv"]).arg(&tools));
-        succeed(Command::new(tools.join("bin/pip")).args(["install", "--quiet", "pytest"]));
-    }
-    let release = Version::V0_2.unpack(&["packages"]);
+for_each_release!(the_python_tests_of_the_release_pass_with_todays_package, since 0.2);
+fn the_python_tests_of_the_release_pass_with_todays_package(version: Version) {
+    let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
-    succeed(python(&tools.join("bin/pytest"), &checkout("client/python")).arg("-q").current_dir(release.path("client/python")));
+    succeed(python(&PYTEST, &checkout("client/python")).arg("-q").current_dir(release.path("client/python")));
 }
 
-#[test]
-fn the_typescript_tests_of_the_release_compile_and_pass_with_todays_package() {
-    let release = Version::V0_2.unpack(&["packages"]);
+for_each_release!(the_typescript_tests_of_the_release_compile_and_pass_with_todays_package, since 0.2);
+fn the_typescript_tests_of_the_release_compile_and_pass_with_todays_package(version: Version) {
+    let release = version.unpack(&["packages"]);
     let package = release.path("client/typescript");
     fs::remove_dir_all(package.join("src")).unwrap();
     succeed(Command::new("cp").arg("-r").arg(checkout("client/typescript/src")).arg(&package));

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use proofline_client::{Client, PayloadUpload, Profile, RetryPolicy, commit_to};
 use proofline_cluster::{Plan, Tls};
+use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::json;
 
 use crate::{
@@ -51,10 +52,12 @@ async fn batches_reach_old_nodes_and_what_they_stored_is_erased_by_session_after
     let old_node = release.program("proofline-node");
     let mut mixed = Mixed::of_old_nodes(plan, release, &old_node).await;
     store(&mixed, "through-old", &nodes[1]).await;
-    let refused = mixed.run(&new, "search call");
-    assert!(refused.out.contains("release 0.3.0"), "{}{}", refused.out, refused.err);
-    let refused = mixed.run(&new, "payload erase --session through-old --ground secret --signer ALICE --signer BOB");
-    assert!(refused.out.contains("release 0.3.0"), "{}{}", refused.out, refused.err);
+    if version < Version::V0_3 {
+        for line in ["search call", "payload erase --session through-old --ground secret --signer ALICE --signer BOB"] {
+            let refused = mixed.run(&new, line);
+            assert!(refused.out.contains("release 0.3.0"), "{}{}", refused.out, refused.err);
+        }
+    }
 
     // A new node without payloads repairs from old ones, and needs one of them for each majority.
     mixed.cluster.stop(0).await.unwrap();
@@ -65,7 +68,9 @@ async fn batches_reach_old_nodes_and_what_they_stored_is_erased_by_session_after
 
     mixed.cluster.stop_all().await.unwrap();
     mixed.cluster.start_all().await.unwrap();
-    mixed.done(&new, "upgrade --signer ALICE --signer BOB");
+    if version.apply_version() < APPLY_VERSION {
+        mixed.done(&new, "upgrade --signer ALICE --signer BOB");
+    }
     for node in &nodes {
         wait_until_it_has(node, 40).await;
     }

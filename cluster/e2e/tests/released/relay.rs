@@ -1,4 +1,4 @@
-//! The relay's directory and answers of release 0.2.0, under today's relay and under its own, with today's nodes.
+//! The relay's directory and answers of a release, under today's relay and under its own, with today's nodes.
 
 use std::{fs, path::Path, process::Child};
 
@@ -17,7 +17,7 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    async fn start(stored: &StoredCluster, binaries: &Binaries) -> Self {
+    pub(crate) async fn start(stored: &StoredCluster, binaries: &Binaries) -> Self {
         Self::of(PlannedRelay::reopen(&stored.plan, |_| ()).unwrap().unwrap(), binaries).await
     }
 
@@ -25,7 +25,7 @@ impl Relay {
         Self { process: planned.start(binaries).await.unwrap(), planned }
     }
 
-    async fn post(&self, path: &str, body: &Value) -> Value {
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> Value {
         let token = fs::read_to_string(&self.planned.token).unwrap();
         let response = http::call(self.planned.address, "POST", path, token.trim(), &body.to_string()).await.unwrap();
         assert_eq!(response.status, 200, "{path} {body}: {}", String::from_utf8_lossy(&response.body));
@@ -49,8 +49,8 @@ impl Drop for Relay {
 
 /// Sends the recorded requests again, with new ids and in new sessions.
 async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
-    let recorded = fs::read_to_string(Version::V0_2.file("relay-answers.jsonl")).unwrap();
-    assert_eq!(recorded.lines().count(), 8);
+    let recorded = fs::read_to_string(stored.release.version.file("relay-answers.jsonl")).unwrap();
+    assert!(recorded.lines().count() >= 8);
     for line in recorded.replace("\"q-", "\"again-q-").replace("\"run-", "\"again-run-").lines() {
         let exchange: Value = serde_json::from_str(line).unwrap();
         let (mut request, old) = (exchange["request"].clone(), &exchange["answer"]);
@@ -65,15 +65,16 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
         } else {
             relay.post(&format!("/v1/ask/{}/outcome?wait=1", old["id"].as_str().unwrap()), &request).await
         };
-        assert_eq!(lacks(old, &new, &MAY_DIFFER), [""; 0], "{request}");
+        assert_eq!(lacks(old, &new, &[&MAY_DIFFER[..], &["explanation"]].concat()), [""; 0], "{request}");
+        assert!(new["explanation"].is_string() || old.get("explanation").is_none(), "was {old}, is {new}");
         assert!(MAY_DIFFER.iter().all(|field| old[field].is_string() == new[field].is_string()), "was {old}, is {new}");
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers() {
-    let packages = packages::Released::build();
-    let stored = StoredCluster::unpack(Version::V0_2, &[]).await;
+for_each_release!(async todays_relay_delivers_what_waited_once_and_serves_the_old_callers, since 0.2);
+async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers(version: Version) {
+    let packages = packages::Released::build(version);
+    let stored = StoredCluster::unpack(version, &[]).await;
     let binaries = Binaries::beside_current().unwrap();
     let mut cluster = stored.start(binaries.clone()).await;
     assert!(stored.ask(&today("proofline"), "session show queued").code != Some(0), "no node has seen these events");
@@ -91,22 +92,22 @@ async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers() {
     cluster.stop_all().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_old_relay_works_with_todays_nodes() {
-    let stored = StoredCluster::unpack(Version::V0_2, &[]).await;
+for_each_release!(async the_old_relay_works_with_todays_nodes, since 0.2);
+async fn the_old_relay_works_with_todays_nodes(version: Version) {
+    let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
-    let relay = Relay::start(&stored, &Binaries::in_directory(Version::V0_2.programs())).await;
+    let relay = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
     assert_answers_as_recorded(&relay, &stored).await;
     drop(relay);
     cluster.stop_all().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text() {
-    let stored = StoredCluster::unpack(Version::V0_2, &[]).await;
+for_each_release!(async approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text, since 0.2);
+async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text(version: Version) {
+    let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
-    let old = Relay::start(&stored, &Binaries::in_directory(Version::V0_2.programs())).await;
+    let old = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
     let arguments = json!({ "command": "npm publish --tag quince" });
     let ask = |id: &str| json!({ "id": id, "session": "upgraded", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
     let hook = |id: &str| json!({ "hook_event_name": "PreToolUse", "session_id": "hooked", "tool_use_id": id, "tool_name": "Bash", "tool_input": arguments });
@@ -118,7 +119,10 @@ async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_c
     let denial = old.post("/v1/hooks/claude-code", &hook("1")).await.to_string();
     pending.push(denial.split_once("needs approval ").unwrap().1.chars().take_while(char::is_ascii_digit).collect());
     let running = json!({ "session": "kim@acme.example", "tool": "Read", "arguments": { "file_path": "/srv/a" }, "timeout_ms": 30_000 });
-    old.post("/v1/ask", &running).await;
+    let session_of =
+        |answer: Value| stored.answer(&format!("log show {}", answer["index"].as_str().unwrap()))["core"]["session"]["session_id"].take();
+    let session = session_of(old.post("/v1/ask", &running).await);
+    assert!(session.is_string());
     cluster.stop_all().await.unwrap();
     let queued =
         json!({ "events": [{ "session": "late", "intent_declared": {}, "payloads": [{ "name": "prompt", "text": "Peel a quince" }] }] });
@@ -126,8 +130,11 @@ async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_c
     assert_eq!(http::call(old.planned.address, "POST", "/v1/events", token.trim(), &queued.to_string()).await.unwrap().status, 202);
     let store = old.planned.config.with_file_name("data").join("acme/records.redb");
     drop(old);
-    let has_clear_text = || fs::read(&store).unwrap().windows(6).any(|window| window == b"quince");
-    assert!(has_clear_text());
+
+    // Release 0.3.0 encrypts content, but keeps the operands of a command in its resources.
+    let secret: &[u8] = if version == Version::V0_2 { b"quince" } else { b"a quince" };
+    let has_clear_text = || fs::read(&store).unwrap().windows(secret.len()).any(|window| window == secret);
+    assert_eq!(has_clear_text(), version == Version::V0_2);
 
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let relay = Relay::start(&stored, &Binaries::beside_current().unwrap()).await;
@@ -139,9 +146,7 @@ async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_c
         assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow", "{request}");
     }
     assert_eq!(relay.post("/v1/hooks/claude-code", &hook("2")).await, json!({}));
-    let index = relay.post("/v1/ask", &running).await["index"].take();
-    let entry = stored.answer(&format!("log show {}", index.as_str().unwrap())).to_string();
-    assert!(entry.contains("kim@acme.example"), "a running session keeps its name: {entry}");
+    assert_eq!(session_of(relay.post("/v1/ask", &running).await), session, "a running session keeps its name");
     let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while !stored.ask(&today("proofline"), "session show late").out.contains("Peel a quince") {
         assert!(std::time::Instant::now() < until, "the queued payload does not arrive");
@@ -165,10 +170,10 @@ impl Drop for Up<'_> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn todays_development_cluster_starts_it_and_the_old_one_reads_its_status() {
-    let stored = StoredCluster::unpack(Version::V0_2, &[]).await;
+for_each_release!(async todays_development_cluster_starts_it_and_the_old_one_reads_its_status, since 0.2);
+async fn todays_development_cluster_starts_it_and_the_old_one_reads_its_status(version: Version) {
+    let stored = StoredCluster::unpack(version, &[]).await;
     let up = Up(&stored.plan.root);
     assert!(up.run(&today("proofline-cluster"), "up").contains("3 nodes are ready"));
-    assert!(up.run(&Version::V0_2.program("proofline-cluster"), "status").contains("node-3"));
+    assert!(up.run(&version.program("proofline-cluster"), "status").contains("node-3"));
 }

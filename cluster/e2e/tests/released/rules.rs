@@ -1,4 +1,4 @@
-//! Users have copies of the rules and tool maps that release 0.2.0 shipped. They load, and mean what they meant.
+//! Users have copies of the rules and tool maps that a release shipped. They load, and mean what they meant.
 
 use std::{
     fs,
@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
+use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
 
 /// One of each kind that the shipped conditions tell apart, and a harmless one.
 const COMMANDS: [&str; 9] = [
@@ -25,23 +25,40 @@ const COMMANDS: [&str; 9] = [
 
 /// Runs the old command line, which must succeed, and today's.
 #[track_caller]
-fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
-    let old = succeed(arguments(&mut Command::new(Version::V0_2.program("proofline"))));
+fn assert_same_answer(version: Version, what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
+    let old = succeed(arguments(&mut Command::new(version.program("proofline"))));
+    let new = say(arguments(&mut Command::new(today("proofline"))));
     // The digest of a call's arguments is now keyed.
-    assert_says_as_much_except(&old, &say(arguments(&mut Command::new(today("proofline")))), &["action_digest"], what);
+    assert_says_as_much_except(&without_operands(old), &without_operands(new), &["action_digest"], what);
 }
 
-#[test]
-fn the_rule_packs_load_and_judge_the_scenarios_as_before() {
+/// Cuts each `command:` resource to its program. That releases put the operands into the log was a wrong result.
+fn without_operands(said: Said) -> Said {
+    fn cut(value: &mut Value) {
+        match value {
+            Value::String(uri) if uri.starts_with("command:") => uri.truncate(uri.find(' ').unwrap_or(uri.len())),
+            Value::Array(items) => items.iter_mut().for_each(cut),
+            Value::Object(members) => members.values_mut().for_each(cut),
+            _ => (),
+        }
+    }
+
+    let mut documents = said.json();
+    documents.iter_mut().for_each(cut);
+    Said { out: documents.iter().map(Value::to_string).collect(), ..said }
+}
+
+for_each_release!(the_rule_packs_load_and_judge_the_scenarios_as_before, since 0.2);
+fn the_rule_packs_load_and_judge_the_scenarios_as_before(version: Version) {
     for (pack, scenarios) in [("proofline.cedar", "scenarios"), ("coding-agents.cedar", "scenarios-coding-agents")] {
-        let rules = Version::V0_2.file(pack);
-        assert_same_answer(pack, |command| command.args(["rules", "check", "--output", "json"]).arg(&rules));
+        let rules = version.file(pack);
+        assert_same_answer(version, pack, |command| command.args(["rules", "check", "--output", "json"]).arg(&rules));
         // Today's scenarios are only the input here: the old program says what is right, even if a scenario expects something else.
         let scenarios = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/rules").join(scenarios)).unwrap();
-        let is_readable_by_old = |file: &PathBuf| !fs::read_to_string(file).unwrap().contains("\"provenance\"");
+        let is_readable_by_old = |file: &PathBuf| version >= Version::V0_3 || !fs::read_to_string(file).unwrap().contains("\"provenance\"");
         let scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).filter(is_readable_by_old).collect();
         let play = |program: PathBuf| say(Command::new(program).args(["rules", "test", "--output", "json"]).arg(&rules).args(&scenarios));
-        let old = play(Version::V0_2.program("proofline"));
+        let old = play(version.program("proofline"));
         assert!(old.json()[0]["failed"].is_number(), "{old:?}");
         assert_says_as_much(&old, &play(today("proofline")), pack);
     }
@@ -78,20 +95,23 @@ fn trace_for(text: &str) -> Value {
     json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": (1..).zip(calls).map(span).collect::<Vec<_>>() }] }] })
 }
 
-fn assert_same_events(traces: &Path, maps: &[PathBuf]) {
+fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
     let flags = "import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
-    assert_same_answer(&format!("{maps:?}"), |command| {
+    assert_same_answer(version, &format!("{maps:?}"), |command| {
         command.args(flags.split(' ')).arg(traces).args(maps.iter().flat_map(|map| [Path::new("--tools"), map]))
     });
 }
 
-#[test]
-fn the_tool_maps_load_and_make_the_same_events_of_the_same_calls() {
-    assert_same_events(&Version::V0_2.file("traces.jsonl.gz"), &[Version::V0_2.file("airline-tools.toml")]);
+for_each_release!(the_tool_maps_load_and_make_the_same_events_of_the_same_calls, since 0.2);
+fn the_tool_maps_load_and_make_the_same_events_of_the_same_calls(version: Version) {
+    assert_same_events(version, &version.file("traces.jsonl.gz"), &[version.import_tools()]);
+
+    let common: &[&str] = if version >= Version::V0_3 { &["protocol", "programs", "conditions"] } else { &["conditions"] };
+    let file = |name: &str| version.file(&format!("tools/{name}.toml"));
     let traces = tempfile::NamedTempFile::new().unwrap();
     for name in ["claude-code", "codex", "gemini-cli", "servers"] {
-        let map = Version::V0_2.file(&format!("tools/{name}.toml"));
-        fs::write(traces.path(), trace_for(&fs::read_to_string(&map).unwrap()).to_string()).unwrap();
-        assert_same_events(traces.path(), &[Version::V0_2.file("tools/conditions.toml"), map]);
+        let maps: Vec<_> = common.iter().copied().chain([name]).map(file).collect();
+        fs::write(traces.path(), trace_for(&fs::read_to_string(file(name)).unwrap()).to_string()).unwrap();
+        assert_same_events(version, traces.path(), &maps);
     }
 }

@@ -42,12 +42,11 @@ const QUESTIONS_V0_1: [&str; 27] = [
     "session show run-43",
     "session show airline-000-0",
 ];
-/// Under apply version 2 a read is recorded in the log, so none of these is about the whole log.
-const QUESTIONS_V0_2: [&str; 18] = [
+/// From apply version 2 on a read is recorded in the log, so none of these is about the whole log.
+const QUESTIONS_SINCE_V0_2: [&str; 17] = [
     "session list",
     "session show run-42",
     "session show run-43",
-    "session show airline-000-0",
     "entry 0",
     "entry 606",
     "entry 1000000000005",
@@ -77,7 +76,7 @@ pub(crate) struct StoredCluster {
 impl StoredCluster {
     /// Unpacks it, with other archives of the release beside it.
     pub(crate) async fn unpack(version: Version, beside: &[&str]) -> Self {
-        static PORTS: [Mutex<()>; 2] = [const { Mutex::const_new(()) }; 2];
+        static PORTS: [Mutex<()>; Version::ALL.len()] = [const { Mutex::const_new(()) }; Version::ALL.len()];
         let release = version.unpack(&[&["cluster"], beside].concat());
         Self { plan: Plan::load(&release.path("cluster")).unwrap(), release, _ports: PORTS[version as usize].lock().await }
     }
@@ -105,6 +104,16 @@ impl StoredCluster {
     pub(crate) fn answer(&self, line: &str) -> Value {
         succeed(&mut self.command(&today("proofline"), line)).json().remove(0)
     }
+
+    /// Checks the prompts that release 0.3.0 left: one is stored, and one is erased.
+    #[track_caller]
+    pub(crate) fn assert_content_as_left(&self) {
+        self.answer("payload get 584 --name prompt --out kept.txt");
+        assert_eq!(fs::read_to_string(self.release.path("kept.txt")).unwrap(), "Repair the build");
+
+        let erased = self.ask(&today("proofline"), "payload get 591 --name prompt --out erased.txt");
+        assert_eq!((erased.code, &erased.json()[0]["erased_by"]), (Some(1), &"598".into()), "{erased:?}");
+    }
 }
 
 /// Returns what `new` fails to say of what `old` said to the same question.
@@ -113,8 +122,8 @@ fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<S
     let also = match (version, question) {
         (Version::V0_1, "status") => &["version"][..],
         (Version::V0_1, _) => &[],
-        // Under apply version 2, reading makes the log grow.
-        (Version::V0_2, _) => &["checkpoint_size"],
+        // From apply version 2 on, reading makes the log grow.
+        (Version::V0_2 | Version::V0_3, _) => &["checkpoint_size"],
     };
     let mut lacking = lacks(&before, &now, &[&MAY_DIFFER, also].concat());
     if old.code != new.code {
@@ -145,9 +154,11 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
     let version = stored.release.version;
     let (traces, tools, events): (_, Option<PathBuf>, _) = match version {
         Version::V0_1 => (proofline_cluster::recordings::airline_runs().unwrap(), None, 2_000),
-        Version::V0_2 => (version.file("traces.jsonl.gz"), Some(version.file("airline-tools.toml")), 500),
+        Version::V0_2 | Version::V0_3 => (version.file("traces.jsonl.gz"), Some(version.import_tools()), 500),
     };
-    let mut command = stored.command(&today("proofline"), "import otlp --issuer https://idp.airline.example --collector gateway");
+    let issuer = if version >= Version::V0_3 { "https://idp.acme.example" } else { "https://idp.airline.example" };
+
+    let mut command = stored.command(&today("proofline"), &format!("import otlp --issuer {issuer} --collector gateway"));
     command.arg(traces).arg("--key").arg(stored.release.collector_key());
     command.args(tools.iter().flat_map(|tools| [Path::new("--tools"), tools]));
     let summary = &succeed(&mut command).json()[0]["summary"];
@@ -159,9 +170,10 @@ for_each_release!(async a_cluster_of_the_release_opens_whole_and_goes_on);
 async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let old = version.program("proofline");
-    let questions: &[&str] = match version {
-        Version::V0_1 => &QUESTIONS_V0_1,
-        Version::V0_2 => &QUESTIONS_V0_2,
+    let questions = match version {
+        Version::V0_1 => QUESTIONS_V0_1.to_vec(),
+        Version::V0_2 => [&QUESTIONS_SINCE_V0_2[..], &["session show airline-000-0"]].concat(),
+        Version::V0_3 => [&QUESTIONS_SINCE_V0_2[..], &["session show report-writer-1001", "session show run-44"]].concat(),
     };
 
     let mut cluster = stored.start(Binaries::in_directory(version.programs())).await;
@@ -188,12 +200,16 @@ async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
     match version {
         Version::V0_1 => assert_erased_stays_erased(&stored),
         Version::V0_2 => assert_answers_as_recorded(&stored),
+        Version::V0_3 => {
+            assert_answers_as_recorded(&stored);
+            stored.assert_content_as_left();
+        }
     }
     cluster.stop_all().await.unwrap();
 }
 
 fn assert_answers_as_recorded(stored: &StoredCluster) {
-    let recorded = |name| serde_json::from_slice::<Value>(&fs::read(Version::V0_2.file(name)).unwrap()).unwrap();
+    let recorded = |name| serde_json::from_slice::<Value>(&fs::read(stored.release.version.file(name)).unwrap()).unwrap();
     let session = stored.answer("session show run-42");
     assert_eq!(lacks(&recorded("session-run-42.json"), &session, &["checkpoint_size"]), [""; 0]);
     // The request expires a day after it was made, and is then listed only among all.

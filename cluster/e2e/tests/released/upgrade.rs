@@ -1,4 +1,4 @@
-//! A cluster of an earlier release, with its relay if it has one, is upgraded under load and then raised to today's apply version.
+//! A cluster of an earlier release, with its relay if it has one, is upgraded under load and then raised to today's apply version, if that is later.
 
 use std::{
     fs,
@@ -87,8 +87,11 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(version.apply_version()).unwrap();
     let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
-    let early = mixed.run(&new, UPGRADE);
-    assert_ne!(early.code, Some(0), "nodes of the earlier release do not know the version: {early:?}");
+    let can_be_raised = version.apply_version() < APPLY_VERSION;
+    if can_be_raised {
+        let early = mixed.run(&new, UPGRADE);
+        assert_ne!(early.code, Some(0), "nodes of the earlier release do not know the version: {early:?}");
+    }
 
     let (caller, load) = (mixed.caller(), Arc::new(Load::default()));
     let mut loads = vec![("direct", Arc::clone(&load))];
@@ -99,7 +102,7 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
         }
     })];
     let mut relay = None;
-    if version == Version::V0_2 {
+    if version >= Version::V0_2 {
         let (planned, load) = (PlannedRelay::add(&plan, RelaySettings::default()).await.unwrap(), Arc::new(Load::default()));
         relay = Some(crate::relay::Relay::of(planned.clone(), &Binaries::in_directory(version.programs())).await);
         loads.push(("relayed", Arc::clone(&load)));
@@ -124,8 +127,10 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
         all_progress(&loads).await;
     }
     assert_eq!(mixed.done(&new, "status")["status"]["apply_version"], version.apply_version());
-    mixed.done(&new, UPGRADE);
-    all_progress(&loads).await;
+    if can_be_raised {
+        mixed.done(&new, UPGRADE);
+        all_progress(&loads).await;
+    }
     loads.iter().for_each(|(_, load)| load.is_stopped.store(true, Ordering::Relaxed));
     for writer in writers {
         writer.await.unwrap();
@@ -145,12 +150,16 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
     assert!(entries(&plan).await.starts_with(&before), "an old entry has changed");
     mixed.done(&new, "replay");
 
-    // There is no way back.
+    // There is a way back only if the log was not raised.
     drop(relay);
     mixed.cluster.stop(0).await.unwrap();
     mixed.cluster.start_program(0, node.to_str().unwrap(), &[]).unwrap();
-    assert!(!mixed.cluster.take(0).unwrap().ended(IN_TIME).await.unwrap().success());
-    let log = fs::read_to_string(mixed.cluster.log(&plan.nodes[0])).unwrap();
-    let reason = if version == Version::V0_1 { "unknown field `apply_version`" } else { "apply version 3" };
-    assert!(log.contains(reason), "{log}");
+    if can_be_raised {
+        assert!(!mixed.cluster.take(0).unwrap().ended(IN_TIME).await.unwrap().success());
+        let log = fs::read_to_string(mixed.cluster.log(&plan.nodes[0])).unwrap();
+        let reason = if version == Version::V0_1 { "unknown field `apply_version`" } else { "apply version 3" };
+        assert!(log.contains(reason), "{log}");
+    } else {
+        mixed.cluster.ready(0).await.unwrap();
+    }
 }
