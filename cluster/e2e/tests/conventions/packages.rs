@@ -130,6 +130,12 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
 }
 
 #[test]
+fn only_the_crates_whose_public_items_are_pinned_are_published() {
+    let published: BTreeSet<_> = packages().into_iter().filter(|package| package.is_published).map(|package| package.name).collect();
+    assert_eq!(published, ["client", "ledger", "proto", "tools", "traces", "verifier"].map(|name| format!("proofline-{name}")).into());
+}
+
+#[test]
 fn the_verifier_library_stays_small() {
     let packages = packages();
     let verifier = packages.iter().find(|package| package.name == "proofline-verifier").unwrap();

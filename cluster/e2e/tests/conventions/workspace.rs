@@ -15,6 +15,7 @@ pub(crate) fn root() -> PathBuf {
 
 pub(crate) struct Package {
     pub(crate) name: String,
+    pub(crate) is_published: bool,
     /// The directory of its manifest.
     pub(crate) directory: PathBuf,
     /// Each dependency: its name, whether only tests use it, and whether it is optional.
@@ -30,6 +31,7 @@ pub(crate) fn packages() -> Vec<Package> {
     packages
         .map(|package| Package {
             name: package["name"].as_str().unwrap().to_owned(),
+            is_published: package["publish"].is_null(),
             directory: Path::new(package["manifest_path"].as_str().unwrap()).parent().unwrap().to_owned(),
             uses: package["dependencies"]
                 .as_array()
