@@ -1,4 +1,5 @@
-//! A cluster of an earlier release, with its relay if it has one, is upgraded under load and then raised to today's apply version, if that is later.
+//! A cluster of an earlier release, with its relay if it has one, is upgraded under load, and then raised to today's apply version
+//! if that is later.
 
 use std::{
     fs,
