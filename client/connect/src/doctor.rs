@@ -26,7 +26,7 @@ pub struct Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckState {
     Passed,
-    /// The record is poorer than it could be.
+    /// Tool calls are guarded, but the settings lack something that `connect` would add.
     Warning,
     /// Calls may not be guarded, or none can run.
     Failed,

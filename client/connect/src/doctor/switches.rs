@@ -81,7 +81,9 @@ impl Layers {
             checks.push(Check::passed(HOOKS, format!("Installed in {file}; no known setting or variable switches it off")));
         }
         for event in agent.events().iter().filter(|event| self.find(event).is_none()) {
-            checks.push(Check::warning(HOOKS, format!("There is no `{event}` hook, so the record is incomplete. {reconnect}")));
+            let gap =
+                if agent.blocking_events().contains(event) { "the commands that it would stop run" } else { "the record is incomplete" };
+            checks.push(Check::warning(HOOKS, format!("There is no `{event}` hook, so {gap}. {reconnect}")));
         }
         if matches!(&installed.hook, Hook::Http { url, .. } if !url.contains("/v1/hooks/")) {
             checks.push(Check::warning(
@@ -346,6 +348,16 @@ mod tests {
         let home = Home::connect(agent);
         home.change(file, change);
         home.failures("")
+    }
+
+    #[test]
+    fn missing_hook_for_skills_is_a_warning() {
+        let home = Home::connect(Agent::ClaudeCode);
+        home.change("user", |settings| settings.replace("PreSkillShellCommand", "Stop"));
+
+        let (_, checks) = Layers::read(&home.locations, Environment(Default::default())).unwrap().check();
+        let warning = checks.iter().find(|check| check.detail.contains("`PreSkillShellCommand` hook, so the commands")).unwrap();
+        assert_eq!(warning.state, CheckState::Warning);
     }
 
     /// A variable, files with their content, and a part of the one failure, or nothing if there is none.
