@@ -1,5 +1,6 @@
 /** A function that runs only with the ledger's yes. */
 
+import { ParameterList } from "./encoding.js";
 import { isGenerator, reporting } from "./generators.js";
 import { failure } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
@@ -12,11 +13,12 @@ export interface GuardOptions extends Omit<AskOptions, "session" | "prompt" | "i
 }
 
 /**
- * Asks before each call of a function, and reports what came of it. The function takes one object: the tool's arguments.
+ * Asks before each call of a function, and reports what came of it. Its first parameter is usually an object with the
+ * tool's arguments. Further ones are sent as `$1`, `$2` and so on.
  *
  * The tool is named, because bundlers rename functions.
  */
-export function guarded<Given extends [given?: object], Result>(
+export function guarded<Given extends unknown[], Result>(
   tool: string,
   call: (...given: Given) => Result | PromiseLike<Result>,
   { session, prompt, relay, ...options }: GuardOptions = {},
@@ -24,7 +26,7 @@ export function guarded<Given extends [given?: object], Result>(
   return async (...given) => {
     const run = typeof session === "function" ? session() : session;
     const asked = typeof prompt === "function" ? prompt() : prompt;
-    const permit = await (relay ?? shared()).ask(tool, given[0] ?? {}, { ...options, session: run, prompt: asked });
+    const permit = await (relay ?? shared()).ask(tool, new ParameterList(given), { ...options, session: run, prompt: asked });
     let result: Result;
     try {
       result = await call(...given);

@@ -2,6 +2,7 @@
 
 export { ApprovalNeeded, Denied, NoAnswer, NotAllowed, SignInNeeded, type Answer } from "./answer.js";
 export type { Credential } from "./context.js";
+export type { EncodingOptions } from "./encoding.js";
 export { guarded, type GuardOptions } from "./guard.js";
 export { Permit, type Outcome, type Status } from "./permit.js";
 export { ask, lost, record, Relay, type AskOptions, type RecordOptions } from "./relay.js";

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { answerOf, hasVerdict, NoAnswer, refusalOf, type Answer, type Said } from "./answer.js";
 import type { Context, Credential } from "./context.js";
+import { EncodedArguments, type EncodingOptions } from "./encoding.js";
 import { Permit, type Outcome } from "./permit.js";
 import { defaultPrompt, resolve } from "./session.js";
 import { send } from "./transport.js";
@@ -16,6 +17,8 @@ const GRACE_S = 2;
 const TIMEOUT_S = 3;
 const RETRIES = 3;
 const WAIT_MAX_S = 60;
+/** How a relay before release 0.4 refuses the members of a request that it does not know. */
+const UNKNOWN_MEMBER = /unknown field `arguments_(digest|incomplete)`/;
 
 /** A request's session and its context, by the names of the relay's API. Default: those of the enclosing `session`. */
 interface ContextOptions {
@@ -30,7 +33,7 @@ interface ContextOptions {
 }
 
 /** Who asks, and how long to wait. The names are those of the relay's API. */
-export interface AskOptions extends ContextOptions {
+export interface AskOptions extends ContextOptions, EncodingOptions {
   /** The MCP server that has the tool. */
   readonly server?: string | undefined;
   /** The id that the agent gave the call: hooks and telemetry name the same one. */
@@ -69,18 +72,32 @@ export class Relay {
    * Rejects with NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
    */
   async ask(tool: string, given: unknown, options: AskOptions = {}): Promise<Permit> {
-    const { wait_s = 0, timeout_s = TIMEOUT_S, signal, prompt = defaultPrompt(), id = randomUUID(), ...others } = options;
+    const { wait_s = 0, timeout_s = TIMEOUT_S, signal, prompt = defaultPrompt(), id = randomUUID(), exclude, encode, ...others } = options;
+    const encoded = new EncodedArguments(given, { exclude, encode });
     const [context, members] = withContext(others, prompt);
     const timeout_ms = Math.max(1, Math.round(timeout_s * 1000));
-    const question = { ...members, ...(context.prompt && { prompt: context.prompt }), id, tool, arguments: given, timeout_ms };
+    const question = { ...members, ...(context.prompt && { prompt: context.prompt }), id, tool, timeout_ms };
     // A session without a parent needs no event first: the request has its prompt.
     const problem = context.outer && (await this.#record(context, [], signal));
     if (problem) {
       const failed = answerOf(id, { error: problem["error"], message: problem["message"] });
       throw new NoAnswer({ ...failed, message: `the start of the session "${context.id}" was not recorded: ${failed.message}` });
     }
-    let answer = await this.#answer(id, "POST", "/v1/ask", question, timeout_s, signal);
+
+    let answer = await this.#answer(id, "POST", "/v1/ask", { ...question, ...encoded.members() }, timeout_s, signal);
+    if (answer.verdict === "invalid" && UNKNOWN_MEMBER.test(answer.message)) {
+      answer = await this.#answer(id, "POST", "/v1/ask", { ...question, arguments: encoded.forOlderRelay() }, timeout_s, signal);
+    }
     if (hasVerdict(answer)) context.noteAccepted([context.promptKey(this.#address)]);
+
+    const isHeld = answer.verdict === "require_approval";
+    if (isHeld && encoded.incomplete.length > 0) {
+      const message =
+        `${answer.rules.join(", ") || "the ledger"} requires an approval, which cannot cover this call: the value of ` +
+        `${listed(encoded.incomplete)} cannot be encoded. Name it in the option \`exclude\`, or give the option \`encode\` a function for it`;
+      throw refusalOf({ ...answer, message });
+    }
+
     const until = performance.now() + wait_s * 1000;
     for (;;) {
       const left_s = (until - performance.now()) / 1000;
@@ -89,6 +106,13 @@ export class Relay {
       answer = await this.#answer(id, "GET", `/v1/ask/${id}?wait_s=${String(wait)}`, undefined, wait + timeout_s, signal);
     }
     if (!answer.go) throw refusalOf(answer);
+
+    const changed = isHeld ? encoded.changedIn(new EncodedArguments(given, { exclude, encode })) : [];
+    if (changed.length > 0) {
+      await this.report(id, { status: "cancelled" });
+      const message = `the value of ${listed(changed)} changed while the call waited for its approval: ask again`;
+      throw refusalOf({ ...answer, go: false, verdict: "require_approval", message });
+    }
     return new Permit(this, answer);
   }
 
@@ -109,7 +133,7 @@ export class Relay {
     return this.#lost;
   }
 
-  /** Says what came of a call. Resolves to whether the relay has it. */
+  /** Says what came of a call, also of a refused one that ran anyway. Resolves to whether the relay has it. */
   async report(id: string, outcome: Outcome): Promise<boolean> {
     return (await this.#retry(`/v1/ask/${id}/outcome`, outcome)) === undefined;
   }
@@ -173,6 +197,10 @@ function withContext(options: ContextOptions, prompt?: string): [Context, object
   const { session, parent_session: parent, agent, subject, purpose, credential, ...others } = options;
   const context = resolve(session, { parent, agent, subject, purpose, credential, prompt });
   return [context, { ...others, ...context.members() }];
+}
+
+function listed(names: readonly string[]): string {
+  return names.map((name) => `\`${name}\``).join(" and ");
 }
 
 function tokenOfEnvironment(): string | undefined {

@@ -14,6 +14,8 @@ export interface Question {
   readonly session: string;
   readonly tool: string;
   readonly arguments?: unknown;
+  readonly arguments_digest?: string;
+  readonly arguments_incomplete?: boolean;
   readonly agent?: string;
   readonly subject?: string;
   readonly parent_session?: string;

@@ -21,12 +21,18 @@ _INJECTED = {("langgraph", "ToolRuntime"), ("langgraph", "Runtime"), ("agents", 
 
 
 class Arguments(dict[str, Any]):
-    """A call's arguments with their defaults. `defaults` names those that the caller omitted."""
+    """A call's arguments with their defaults. `defaults` names those that the caller omitted.
 
-    def __init__(self, given: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:
+    `hidden` has what an approval binds, and rules do not see: the object of a method.
+    """
+
+    def __init__(
+        self, given: Mapping[str, Any], defaults: Mapping[str, Any], hidden: Mapping[str, Any] | None = None
+    ) -> None:
         applied = {name: value for name, value in defaults.items() if name not in given and _is_data(value)}
         super().__init__({**given, **applied})
         self.defaults = list(applied)
+        self.hidden = dict(hidden or {})
 
 
 def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
@@ -34,17 +40,26 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
     named: dict[str, Any] = {}
     keywords: dict[str, Any] = {}
     defaults: dict[str, Any] = {}
+    hidden: dict[str, Any] = {}
     for name, parameter in bound.signature.parameters.items():
         if name not in bound.arguments:
             defaults[name] = parameter.default
             continue
         value = bound.arguments[name]
-        if parameter.kind is inspect.Parameter.VAR_KEYWORD:
+        if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
+            named[name] = list(value)
+        elif parameter.kind is inspect.Parameter.VAR_KEYWORD:
+            keywords = value
             # A keyword may repeat the name of a positional-only parameter, and must not hide it.
-            keywords = value if value.keys().isdisjoint([*named, *defaults]) else {name: value}
-        elif name not in ("self", "cls") and not _is_injected(parameter, value):
+            if not value.keys().isdisjoint([*named, *defaults, *hidden]):
+                keywords = {name: value}
+                # This tells the call from one with a keyword of that name.
+                hidden[f"**{name}"] = True
+        elif name in ("self", "cls"):
+            hidden[name] = value
+        elif not _is_injected(parameter, value):
             named[name] = value
-    return Arguments({**named, **keywords}, defaults)
+    return Arguments({**named, **keywords}, defaults, hidden)
 
 
 def with_schema_defaults(arguments: Any, properties: Mapping[str, Any]) -> Any:

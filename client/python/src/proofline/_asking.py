@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from types import FunctionType
 from typing import Any
 
 from ._context import Context, parse_members
+from ._encoding import Encoding
 from ._relay import NoAnswer, Permit, Relay, Request, shared
 from ._session import current, resolve, with_default_prompt
 from ._team import Team
@@ -50,11 +51,14 @@ class Asking:
     timeout_s: float = 3
     relay: Relay | None = None
     prompt: str | Callable[[Any], str] | None = None
+    encoding: Encoding = field(default_factory=Encoding)
 
     def ask(self, call: Call) -> Permit:
         """Ask about a call, as `Relay.ask` does."""
         relay, context = self.relay or shared(), self._conversation(call)
-        request = Request(call.tool, call.arguments, call.server, call.call_id, self.wait_s, self.timeout_s)
+        request = Request(
+            call.tool, call.arguments, call.server, call.call_id, self.wait_s, self.timeout_s, encoding=self.encoding
+        )
         # A function may return a text that an agent wrote, so its prompt is not that of the whole conversation.
         own = parse_members(prompt=self.prompt(call.told) if callable(self.prompt) else None)
         if not (self.name_agents and call.agent):

@@ -9,6 +9,7 @@ from typing import Any, TypeVar, cast
 
 from ._arguments import bound_arguments
 from ._context import Id
+from ._encoding import Encoding
 from ._generators import reporting, reporting_async
 from ._loop import aside, failed, reported
 from ._relay import Permit, Relay, shared
@@ -35,6 +36,7 @@ def guarded(
     def guard(function: Function) -> Function:
         signature = inspect.signature(function)
         name = tool or function.__name__
+        _check_names(signature, Encoding.of(options.get("exclude", ()), options.get("encode")))
 
         def asking(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Permit]:
             arguments = bound_arguments(signature.bind(*args, **kwargs))
@@ -80,3 +82,11 @@ def guarded(
         return cast(Function, asynchronous if inspect.iscoroutinefunction(function) else synchronous)
 
     return guard
+
+
+def _check_names(signature: inspect.Signature, encoding: Encoding) -> None:
+    if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in signature.parameters.values()):
+        return
+    for name in (*encoding.exclude, *encoding.encode):
+        if name not in signature.parameters:
+            raise TypeError(f"`exclude` or `encode` names {name!r}, which is no parameter of the function")

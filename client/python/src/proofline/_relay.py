@@ -9,8 +9,8 @@ import socket
 import threading
 import time
 import uuid
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 
 from ._arguments import DEFAULTS_HEADER, Arguments
 from ._context import Context, Credential, Id, parse_members
-from ._json import encodable, encodable_result
+from ._encoding import EncodedArguments, Encoders, Encoding
+from ._json import encodable_result
 from ._session import resolve, with_default_prompt
 
 ADDRESS = "http://127.0.0.1:7460"
@@ -26,6 +27,8 @@ OK = range(200, 300)
 # The relay answers within the time that it is given; beyond that it hangs.
 GRACE_S = 2.0
 RETRIES = 3
+# Relays before release 0.4 refuse these members of a request.
+NEW_MEMBERS = ("arguments_digest", "arguments_incomplete")
 
 
 class NotAllowed(Exception):
@@ -111,6 +114,7 @@ class Request:
     wait_s: float
     timeout_s: float
     id: str | None = None
+    encoding: Encoding = field(default_factory=Encoding)
 
 
 class _UnixConnection(http.client.HTTPConnection):
@@ -150,27 +154,33 @@ class Relay:
         wait_s: float = 0,
         timeout_s: float = 3,
         id: str | None = None,
+        exclude: Collection[str] = (),
+        encode: Encoders | None = None,
     ) -> Permit:
         """Ask whether a tool may be called. Returns only with a yes; `wait_s` waits for an approval that is needed.
 
         The session and its context are those of the enclosing `proofline.session`, unless they are given. `call_id` is
         the id that the agent gave the call: hooks and telemetry name the same one.
 
+        An approval binds the whole value of each argument. A call with one that cannot be encoded, such as a
+        connection, never runs on an approval: name it in `exclude`, or give `encode` a function under its name.
+
         Raises NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
         """
         given = parse_members(
             subject=subject, agent=agent, purpose=purpose, credential=credential, parent=parent_session, prompt=prompt
         )
-        request = Request(tool, arguments, server, call_id, wait_s, timeout_s, id)
+        request = Request(tool, arguments, server, call_id, wait_s, timeout_s, id, Encoding.of(exclude, encode))
         return self._authorize(with_default_prompt(resolve(session, given)), request)
 
     def _authorize(self, context: Context, request: Request) -> Permit:
         id, timeout_s = request.id or str(uuid.uuid4()), request.timeout_s
+        arguments = request.encoding.apply(request.arguments)
         question = {
             "id": id,
             **context.members(),
             "tool": request.tool,
-            "arguments": encodable(request.arguments),
+            **arguments.members(),
             "server": request.server,
             "call_id": request.call_id,
             "prompt": context.prompt or None,
@@ -182,17 +192,40 @@ class Relay:
             message = f"the start of the session {context.id!r} was not recorded: {problem.get('message')}"
             raise NoAnswer(Answer(id, False, str(problem.get("error", "")), message))
         defaults = request.arguments.defaults if isinstance(request.arguments, Arguments) else []
+        defaults = [name for name in defaults if name not in request.encoding.exclude]
         headers = {DEFAULTS_HEADER: json.dumps(defaults)} if defaults else {}
         answer = self._answer(id, "/v1/ask", body, timeout_s, headers)
+        if answer.verdict == "invalid" and any(f"unknown field `{name}`" in answer.message for name in NEW_MEMBERS):
+            body = {name: value for name, value in body.items() if name not in NEW_MEMBERS}
+            answer = self._answer(id, "/v1/ask", {**body, "arguments": arguments.for_older_relay()}, timeout_s, headers)
+
         if answer.go or answer.verdict in REFUSALS:
             context.note_accepted({context.prompt_key(self._address)})
-        until = time.monotonic() + request.wait_s
-        while answer.verdict == "require_approval" and (left := until - time.monotonic()) > 0:
-            wait = max(1, min(round(left), 60))
-            answer = self._answer(id, f"/v1/ask/{id}?wait_s={wait}", None, wait + timeout_s + GRACE_S, {})
+        if answer.verdict == "require_approval":
+            answer = self._await_approval(answer, request, arguments)
         if not answer.go:
             raise answer.refusal()
         return Permit(self, answer)
+
+    def _await_approval(self, answer: Answer, request: Request, arguments: EncodedArguments) -> Answer:
+        if arguments.incomplete:
+            message = (
+                f"{', '.join(answer.rules) or 'the ledger'} requires an approval, which cannot cover this call: the "
+                f"value of {_listed(arguments.incomplete)} cannot be encoded. Name it in the option `exclude`, or give "
+                "the option `encode` a function for it"
+            )
+            return replace(answer, message=message)
+
+        id, until = answer.id, time.monotonic() + request.wait_s
+        while answer.verdict == "require_approval" and (left := until - time.monotonic()) > 0:
+            wait = max(1, min(round(left), 60))
+            answer = self._answer(id, f"/v1/ask/{id}?wait_s={wait}", None, wait + request.timeout_s + GRACE_S, {})
+
+        if answer.go and (changed := arguments.changed_in(request.encoding.apply(request.arguments))):
+            self.report(id, {"status": "cancelled"})
+            message = f"the value of {_listed(changed)} changed while the call waited for its approval: ask again"
+            return replace(answer, go=False, verdict="require_approval", message=message)
+        return answer
 
     def record(  # noqa: PLR0913 - names of the API, all but the event optional
         self,
@@ -231,7 +264,7 @@ class Relay:
         return self._lost
 
     def report(self, id: str, outcome: Mapping[str, Any]) -> bool:
-        """Say what came of a call. Returns whether the relay has it."""
+        """Say what came of a call, also of a refused one that ran anyway. Returns whether the relay has it."""
         status, _ = self._retry("POST", f"/v1/ask/{id}/outcome", outcome)
         return status in OK
 
@@ -330,6 +363,10 @@ class Permit:
             self.report()
         else:
             self.report("failed", error_type=kind.__name__)
+
+
+def _listed(names: list[str]) -> str:
+    return " and ".join(f"`{name}`" for name in names)
 
 
 def _is_opaque(value: Any) -> bool:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from ._arguments import with_schema_defaults
 from ._asking import Asking, Call, calling_agent
+from ._encoding import Encoders, Encoding
 from ._loop import aside, failed, reported
 from ._relay import NotAllowed, Permit, Relay
 from ._results import parsed, repeats, texts_of
@@ -39,6 +40,8 @@ class ProoflineMiddleware(AgentMiddleware):
         wait_s: float = 0,
         timeout_s: float = 3,
         relay: Relay | None = None,
+        exclude: Collection[str] = (),
+        encode: Encoders | None = None,
     ) -> None:
         """Set how to ask. `session` is by default the enclosing `proofline.session`, or else the graph's `thread_id`.
 
@@ -47,7 +50,9 @@ class ProoflineMiddleware(AgentMiddleware):
         default the name that a tool's MCP server gives itself. The rest is as for `ask`.
         """
         super().__init__()
-        self._asking = Asking(session, subject, name_agents, wait_s, timeout_s, relay, prompt)
+        self._asking = Asking(
+            session, subject, name_agents, wait_s, timeout_s, relay, prompt, Encoding.of(exclude, encode)
+        )
         self._server = server
 
     def wrap_tool_call(self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]) -> Any:

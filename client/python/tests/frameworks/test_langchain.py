@@ -294,3 +294,15 @@ def test_sub_agents_are_children_of_their_caller_and_their_prompts_stay_their_ow
     asked = [(it["session"], it["parent_session"], it["subject"]) for it in relay.questions]
     assert asked == [("run/lead", "run", "dana"), ("run/one", "run/lead", "dana"), ("run/two", "run/lead", "dana")]
     assert [it["prompt"] for it in relay.events if it["session"] == "run" and "prompt" in it] == ["Clean up."]
+
+
+def test_an_argument_can_be_excluded_or_encoded(relay):
+    def search(text: str, cursor: str) -> str:
+        """Search."""
+        return text + cursor
+
+    ask = ProoflineMiddleware(relay=relay.client(), exclude=["cursor"], encode={"text": str.upper})
+    model = script(("search", {"text": "old", "cursor": "7"}, "call-1"))
+
+    assert last_tool_message(create_agent(model, [search], middleware=[ask]).invoke(TASK, THREAD)).content == "old7"
+    assert relay.questions[0]["arguments"] == {"text": "OLD"}

@@ -6,13 +6,14 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from pathlib import Path
 
 import pytest
 
-from proofline import Denied, Relay, guarded
+from proofline import ApprovalNeeded, Denied, Relay, guarded
 
 HERE = Path(__file__).parent
 TIMEOUT_S = 30
@@ -41,7 +42,7 @@ def cluster(tmp_path_factory):
             run("proofline", "rules", "activate", "proofline", HERE / "rules.cedar", "--reason", "tests", alice, bob)
             scope = ["--tool", "read_invoices", "--resource", "erp://invoices/*"]
             run("proofline", "agent", "purpose", "declare", "monthly-invoices", *scope, alice)
-            yield
+            yield root
     finally:
         run("proofline-cluster", "down", "--dir", root)
 
@@ -115,6 +116,25 @@ def test_a_failure_is_recorded(guard, session, rows):
     with pytest.raises(OSError, match="disk"):
         list(guard("rows", rows)())
     assert wait_for(lambda: outcomes(session)) == ["failed"]
+
+
+class Order:
+    def __init__(self, amount):
+        self._amount = amount
+
+
+def test_an_approval_binds_what_json_does_not_show(cluster, guard):
+    pay = guard("held_pay", lambda order, db=None: "paid")
+    with pytest.raises(ApprovalNeeded) as held:
+        pay(Order(10))
+    signer = f"--signer=rita={cluster}/keys/rita.key.pem"
+    run("proofline", "approval", "grant", held.value.answer.index, "--reason", "a test", signer)
+
+    with pytest.raises(ApprovalNeeded):
+        pay(Order(99000))
+    with pytest.raises(ApprovalNeeded, match="`db` cannot be encoded"):
+        pay(Order(10), threading.Lock())
+    assert pay(Order(10)) == "paid"
 
 
 def test_the_story_is_held_to_its_purpose():
