@@ -127,7 +127,7 @@ fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
 fn first_event(relay: &PlannedRelay) -> String {
     let event = r#"{"events": [{"session": "run-1", "model_call": {"provider": "example", "request_model": "small"}}]}"#;
     let token = quoted(&relay.token);
-    format!("curl -H \"Authorization: Bearer $(cat {token})\" 'http://{}/v1/events?wait=1' --data '{event}'", relay.address)
+    format!("curl --noproxy '*' -H \"Authorization: Bearer $(cat {token})\" 'http://{}/v1/events?wait=1' --data '{event}'", relay.address)
 }
 
 /// Returns a shell command that activates the shipped rules.

@@ -13,6 +13,7 @@ pub(crate) mod renewal;
 pub(crate) mod retry;
 pub(crate) mod slow_call;
 pub(crate) mod transport;
+pub(crate) mod web_proxy;
 
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};
@@ -26,3 +27,4 @@ pub use renewal::{PublishedCertificates, RenewedCertificate};
 pub use retry::{CallError, RetryPolicy};
 pub use slow_call::SlowCall;
 pub use transport::TlsError;
+pub use web_proxy::bypasses_web_proxy;

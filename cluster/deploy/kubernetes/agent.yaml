@@ -151,7 +151,7 @@ spec:
           args:
             - |
               trap 'exit 0' TERM
-              curl --silent --show-error --fail-with-body -H "Authorization: Bearer $PROOFLINE_TOKEN" "$PROOFLINE_RELAY/v1/events" \
+              curl --noproxy 127.0.0.1 --silent --show-error --fail-with-body -H "Authorization: Bearer $PROOFLINE_TOKEN" "$PROOFLINE_RELAY/v1/events" \
                 --data '{"events": [{"session": "hello", "model_call": {"provider": "example", "request_model": "small"}}]}'
               while true; do sleep 1; done
           workingDir: /

@@ -54,6 +54,8 @@ pub(super) struct Provider {
     secret: ClientSecret,
     redirect: RedirectUrl,
     http: reqwest::Client,
+    /// For endpoints on this machine: it uses no web proxy.
+    direct_http: reqwest::Client,
     metadata: Mutex<Option<(Instant, CoreProviderMetadata)>>,
 }
 
@@ -64,21 +66,26 @@ impl Provider {
         ensure!(!secret.is_empty(), "{} is empty", settings.client_secret_file.display());
         // Another part of the process may have chosen before.
         drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-        let mut http = reqwest::Client::builder().timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());
+        let builder = || reqwest::Client::builder().timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());
+        let mut http = builder();
+        let mut direct_http = builder().no_proxy();
         if let Some(file) = &settings.ca_file {
             let roots = reqwest::Certificate::from_pem_bundle(read(file)?.as_bytes()).with_context(|| file.display().to_string())?;
             ensure!(!roots.is_empty(), "{} holds no certificate", file.display());
-            http = http.tls_certs_only(roots);
+            http = http.tls_certs_only(roots.clone());
+            direct_http = direct_http.tls_certs_only(roots);
         }
         let (secret, redirect) = (ClientSecret::new(secret), RedirectUrl::new(redirect)?);
-        Ok(Self { settings, secret, redirect, http: http.build()?, metadata: Mutex::default() })
+        Ok(Self { settings, secret, redirect, http: http.build()?, direct_http: direct_http.build()?, metadata: Mutex::default() })
     }
 
     /// Returns a function that makes the library's requests.
     fn transport(&self) -> impl Fn(HttpRequest) -> futures::future::BoxFuture<'static, std::io::Result<HttpResponse>> + use<> {
         let http = self.http.clone();
+        let direct_http = self.direct_http.clone();
         move |request| {
-            let http = http.clone();
+            let is_local = request.uri().host().is_some_and(proofline_client::bypasses_web_proxy);
+            let http = if is_local { direct_http.clone() } else { http.clone() };
             let send = async move {
                 config::check_secure(&request.uri().to_string().parse()?)?;
                 let answer = http.execute(request.try_into()?).await?;
