@@ -120,6 +120,10 @@ pub struct ProposalReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     pub permit: Option<String>,
+    /// What `proofline event outcome` takes, if the action is denied or held and runs anyway.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub stopped: Option<String>,
 }
 
 /// An outcome that is in the log.

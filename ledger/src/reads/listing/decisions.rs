@@ -201,7 +201,7 @@ pub fn rejected(store: &impl Store, tenant: &str, session: &str, limit: usize) -
     Ok(found.into_iter().map(|(index, _)| EntryIndex(index)).collect())
 }
 
-/// If an outcome succeeded although its intent was denied, returns that intent and its entry.
+/// If an outcome succeeded although its intent was denied or held, returns that intent and its entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -223,7 +223,8 @@ pub fn carried_out(store: &impl Store, outcome: &v1::EntryCore) -> Result<Option
     }
     let (core, event) = recorded_at(store, EntryIndex(index))?;
     let decision = core.decision.unwrap_or_default();
-    let Some(v1::event::Body::ActionIntent(intent)) = event.body.filter(|_| decision.verdict() == v1::Verdict::Deny) else {
+    let is_stopped = matches!(decision.verdict(), v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp);
+    let Some(v1::event::Body::ActionIntent(intent)) = event.body.filter(|_| is_stopped) else {
         return Ok(None);
     };
     let first = if decision.same_call_as == 0 { index } else { decision.same_call_as };

@@ -16,6 +16,7 @@ use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
 use proofline_tools::{UNREADABLE, UnreadableValue, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
+use prost::Message as _;
 use tokio::process::Command;
 
 use crate::{
@@ -107,6 +108,43 @@ impl FromStr for PermitName {
     }
 }
 
+/// Names an action that was denied or held. No journal keeps its intent, so the name has all that its outcome needs of it.
+#[derive(Clone, Debug)]
+pub(crate) struct StoppedName {
+    pub(crate) lane: u32,
+    pub(crate) intent: Box<v1::Event>,
+}
+
+impl StoppedName {
+    pub(crate) const PREFIX: &str = "stopped-";
+
+    fn new(decision: &ProposalDecision, intent: v1::Event) -> Self {
+        let intent = v1::Event { event_id: decision.event_id.clone(), body: None, correlation: None, ..intent };
+        Self { lane: decision.lane, intent: Box::new(intent) }
+    }
+}
+
+impl fmt::Display for StoppedName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}{}-{}", Self::PREFIX, self.lane, hex::encode(self.intent.encode_to_vec()))
+    }
+}
+
+impl FromStr for StoppedName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = || {
+            let (lane, intent) = text.strip_prefix(Self::PREFIX)?.split_once('-')?;
+            let intent = v1::Event::decode(hex::decode(intent).ok()?.as_slice()).ok()?;
+            let is_whole = intent.event_id.len() == 16 && intent.session.is_some() && intent.attribution.is_some();
+            let lane = lane.parse().ok().filter(|lane| (1..64).contains(lane))?;
+            is_whole.then(|| Self { lane, intent: Box::new(intent) })
+        };
+        parse().ok_or("expected the `stopped` of an action, as `proofline event propose --output json` prints it")
+    }
+}
+
 pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
     let maps = if arguments.call.map.tools.is_empty() {
@@ -115,17 +153,17 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
         let client = connection.client.with_retry(RetryPolicy { within: arguments.within, attempt: arguments.within.div_f32(2.0) });
         arguments.call.map.load_from_log(connection, &client, &own.id).await.context("no verdict, and nothing was run")?
     };
-    let (proposal, intent, unreadable) = proposal(&arguments, own, &maps)?;
+    let PreparedProposal { proposal, event, intent, unreadable } = proposal(&arguments, own, &maps)?;
     let proposer = arguments.identity.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
         Ok(ProposalResult::Allowed(permit)) if needs_refusal(&intent, &permit.decided().receipt.findings) => {
-            Ok(refuse(permit, &unreadable).await)
+            Ok(refuse(permit, event, &unreadable).await)
         }
         Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
         Ok(other) => {
             unreadable.iter().for_each(|value| anstream::eprintln!("note: {value}"));
-            not_allowed(other)
+            not_allowed(other, event)
         }
         Err(error) => Err(no_verdict(error)),
     };
@@ -140,7 +178,15 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     answer
 }
 
-fn proposal(options: &ProposeArguments, own: NamedKey, maps: &LoadedMaps) -> Result<(Proposal, v1::ActionIntent, Vec<UnreadableValue>)> {
+/// A proposal, and what it was made of.
+struct PreparedProposal {
+    proposal: Proposal,
+    event: v1::Event,
+    intent: v1::ActionIntent,
+    unreadable: Vec<UnreadableValue>,
+}
+
+fn proposal(options: &ProposeArguments, own: NamedKey, maps: &LoadedMaps) -> Result<PreparedProposal> {
     let ClassifiedCall { intent, arguments, unreadable, .. } = options.call.classify(&maps.selection.tools, &options.issuer)?;
     let vantage = if options.vantage.is_some() { options.vantage } else { own.vantage()? };
     let initiator = v1::Principal {
@@ -172,18 +218,20 @@ fn proposal(options: &ProposeArguments, own: NamedKey, maps: &LoadedMaps) -> Res
     if let Some(part) = misformed(&v1::Event { event_id: vec![0; 16], ..event.clone() }) {
         bail!("the event is malformed: {part}");
     }
-    let proposal = Proposal::new(event)?.within(options.within).waiting_for_approval(options.wait);
+    let proposal = Proposal::new(event.clone())?.within(options.within).waiting_for_approval(options.wait);
     let proposal = if options.command.is_empty() { proposal.reported_elsewhere(options.outcome_within) } else { proposal };
     let proposal = match arguments {
         Some(text) => proposal.with_arguments(&text)?,
         None => proposal,
     };
-    Ok((proposal, intent, unreadable))
+    Ok(PreparedProposal { proposal, event, intent, unreadable })
 }
 
 /// Refuses a call that the rules have allowed without knowing all of it.
-async fn refuse(permit: Permit, unreadable: &[UnreadableValue]) -> CommandOutput {
-    let (denied, values) = (proposal_report("deny", permit.decided()), unreadable.iter().map(ToString::to_string).collect::<Vec<_>>());
+async fn refuse(permit: Permit, event: v1::Event, unreadable: &[UnreadableValue]) -> CommandOutput {
+    let stopped = Some(StoppedName::new(permit.decided(), event).to_string());
+    let denied = ProposalReport { stopped, ..proposal_report("deny", permit.decided()) };
+    let values: Vec<_> = unreadable.iter().map(ToString::to_string).collect();
     report(permit, v1::ActionOutcome { status: v1::OutcomeStatus::Denied.into(), error_type: UNREADABLE.to_owned(), ..Default::default() })
         .await;
     let error = anyhow!("refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was run", values.join("; "));
@@ -244,7 +292,8 @@ fn permitted(permit: &Permit) -> CommandOutput {
 }
 
 /// Explains why nothing runs, and what to do next.
-fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
+fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<CommandOutput> {
+    let has_intent = !matches!(proposed, ProposalResult::Rejected(_));
     let (word, decided, exit, said) = match proposed {
         ProposalResult::Allowed(_) => bail!("what is allowed is run"),
         ProposalResult::Denied(of) => {
@@ -275,7 +324,10 @@ fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
             ("rejected", of, Exit::Failed, said)
         }
     };
-    Ok(CommandOutput::new(String::new(), proposal_report(word, &decided)).with_error(anyhow!(said)).with_exit(exit))
+
+    let stopped = has_intent.then(|| StoppedName::new(&decided, event).to_string());
+    let report = ProposalReport { stopped, ..proposal_report(word, &decided) };
+    Ok(CommandOutput::new(String::new(), report).with_error(anyhow!(said)).with_exit(exit))
 }
 
 /// Names the rules and containments that caused the verdict.
@@ -310,5 +362,6 @@ fn proposal_report(verdict: &'static str, decision: &ProposalDecision) -> Propos
         event_id: hex::encode(&decision.event_id),
         receipt: Proto(decision.receipt.clone()),
         permit: None,
+        stopped: None,
     }
 }
