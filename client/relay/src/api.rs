@@ -160,7 +160,7 @@ async fn wait_for_approval(
 ) -> Response<Body> {
     let waiting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        tenant.wait(&id, &caller, Duration::from_secs(wait_s)).await
+        caller.until_revoked(tenant.wait(&id, &caller, Duration::from_secs(wait_s))).await?
     };
     match waiting.await {
         Ok(found) => answer(StatusCode::OK, &found),
@@ -239,9 +239,9 @@ async fn sign_in(State(relay): RelayState, Extension(origin): Extension<RequestO
 
 async fn containments(State(relay): RelayState, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap) -> Response<Body> {
     let following = || -> ApiResult {
-        let (_, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin)?;
         let last = headers.get("last-event-id").and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-        let changes = changes(tenant, last.map_or(0, |last| last + 1));
+        let changes = changes(tenant, last.map_or(0, |last| last + 1)).take_until(caller.revoked());
         let mut response = Response::new(Body::from_stream(changes.map(Ok::<_, Infallible>)));
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));

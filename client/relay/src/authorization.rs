@@ -9,6 +9,7 @@ mod messages;
 mod outcome;
 mod prompt;
 mod provenance;
+mod stopped;
 
 use std::{
     slice,
@@ -33,12 +34,12 @@ use self::{idempotency::IdempotencyRecord, provenance::TracedTargets};
 use crate::{
     caller::Caller,
     clock::now_s,
-    event::{fingerprint, prepare_intent, request_fingerprint, request_id},
+    event::{exclude_from_approvals, fingerprint, prepare_intent, request_fingerprint, request_id},
     fault::Fault,
     judged_calls::{CallerRecords, JudgedCall},
     open_requests::{Authorization, OpenRequest, PendingApproval, PendingRequest, RequestState, RunningCall},
     request::{self, AuthorizationRequest},
-    response::{ApiError, AuthorizationResponse},
+    response::{ApiError, AuthorizationResponse, Verdict},
     session_context::{ContextUpdate, SessionTree},
     session_memory::MemoryItem,
     tenant::Tenant,
@@ -90,11 +91,15 @@ impl Tenant {
         // The tool map has read the unredacted call.
         self.content.privacy.filter(&mut event).map_err(Fault::from)?;
         let argument_bytes = meaning.arguments.as_ref().map_or(0, String::len);
-        let arguments =
-            meaning.arguments.map(|exact| self.content.policy.bind_arguments(&mut event, &exact)).transpose().map_err(Fault::from)?;
-        event.body = legacy.or(event.body);
+        let bind = |exact: String| self.content.policy.bind_arguments_with(&mut event, &exact, request.arguments_digest.as_deref());
+        let arguments = meaning.arguments.map(bind).transpose().map_err(Fault::from)?;
+        // An approval of release 0.2 binds only the text of the arguments.
+        event.body = legacy.filter(|_| request.arguments_digest.is_none()).or(event.body);
         maps.name_in(&mut event);
         self.restore_approved_intent(&request, caller, &maps, &mut event).await?;
+        if request.arguments_incomplete {
+            exclude_from_approvals(&mut event);
+        }
         let known = self.find_request(&key)?;
         // Earlier releases stored the fingerprint of the intent. After a crash, it may be that of the intent as the lane's journal has it.
         if known.fingerprint().is_some_and(|known| known != of_request && known != fingerprint)
@@ -266,8 +271,8 @@ impl Tenant {
                 let answer = messages::unreadable(&pending.id, permit.decided());
                 let refused =
                     v1::ActionOutcome { status: v1::OutcomeStatus::Denied.into(), error_type: UNREADABLE.to_owned(), ..Default::default() };
+                let record = IdempotencyRecord::stopped(&pending, permit.decided(), answer.clone());
                 permit.report_in_background(refused);
-                let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
                 self.store.put_idempotency_record(pending.key, record.encode(), now_s()).await?;
                 Ok(RequestState::Completed(answer))
             }
@@ -284,9 +289,8 @@ impl Tenant {
             }
             Ok(ProposalResult::Denied(decided)) => {
                 let answer = self.explained(messages::denied(&pending.id, &decided)).await;
-                self.store
-                    .put_idempotency_record(pending.key, IdempotencyRecord::new(pending.fingerprint, answer.clone()).encode(), now_s())
-                    .await?;
+                let record = IdempotencyRecord::stopped(&pending, &decided, answer.clone());
+                self.store.put_idempotency_record(pending.key, record.encode(), now_s()).await?;
                 Ok(RequestState::Completed(answer))
             }
             Ok(ProposalResult::ApprovalNeeded(decided)) => {
@@ -301,13 +305,16 @@ impl Tenant {
                     update.commit().await?;
                 }
                 let record =
-                    IdempotencyRecord { waits: Some(waits.clone()), ..IdempotencyRecord::new(pending.fingerprint, answer.clone()) };
+                    IdempotencyRecord { waits: Some(waits.clone()), ..IdempotencyRecord::stopped(&pending, &decided, answer.clone()) };
                 self.store.put_idempotency_record(pending.key, record.encode(), now_s()).await?;
                 Ok(RequestState::AwaitingApproval(answer, Box::new(waits)))
             }
             // Once the person has signed in, the same request gets a different verdict.
             Ok(ProposalResult::StepUpNeeded(decided)) => {
-                Ok(RequestState::Retryable(self.explained(messages::step_up(&pending.id, &decided, &self.config.sign_in)).await))
+                let answer = self.explained(messages::step_up(&pending.id, &decided, &self.config.sign_in)).await;
+                let record = IdempotencyRecord::stopped(&pending, &decided, answer.clone());
+                self.store.put_idempotency_record(pending.key, record.encode(), now_s()).await?;
+                Ok(RequestState::Retryable(answer))
             }
             Ok(ProposalResult::Rejected(decided)) => Err(ApiError::rejected(decided.index, &decided.receipt)),
             Err(ProposeError::Append(AppendError::EventTooLarge { bytes, .. })) => {
@@ -418,6 +425,8 @@ impl Tenant {
                 remembered.fingerprint,
                 RequestState::AwaitingApproval(remembered.answer, Box::new(waits)),
             ))),
+            // Its record serves only a report that the call ran. A retry is proposed anew.
+            None if remembered.answer.verdict == Verdict::StepUp => Ok(RequestLookup::NotFound),
             None => Ok(RequestLookup::Completed(Box::new(remembered))),
         }
     }

@@ -1,5 +1,7 @@
 //! The configuration file: tenants, callers and listeners. Unknown keys are errors.
 
+mod caller_tables;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -13,6 +15,8 @@ use proofline_proto::v1;
 use proofline_tools::{LOG_PREFIX, ToolMap};
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
+
+pub(crate) use self::caller_tables::CallerTables;
 
 /// The default listen address.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
@@ -64,6 +68,9 @@ pub struct Config {
     /// The callers, and the agents and subjects that each may name.
     #[serde(default, rename = "caller")]
     pub callers: Vec<CallerConfig>,
+    /// Why the other `[[caller]]` tables could not be read.
+    #[serde(skip)]
+    pub(crate) unreadable_callers: Vec<String>,
     /// The trusted token issuers.
     #[serde(default, rename = "identity")]
     pub identities: Vec<IdentityConfig>,
@@ -178,7 +185,7 @@ pub struct IdentityTeamConfig {
 }
 
 /// A caller, with the agents and subjects that it may name.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CallerConfig {
     /// Its name in messages and in the log.
@@ -301,9 +308,31 @@ impl Config {
     /// # Errors
     /// [`ConfigError`].
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = proofline_client::read_text(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+        let config = Self::parse(path, &read(path)?)?;
+
+        let names: BTreeSet<&str> = config.callers.iter().map(|caller| caller.name.as_str()).collect();
+        let repeated = (names.len() < config.callers.len()).then(|| "two callers have the same name".to_owned());
+        let faulty =
+            || config.callers.iter().find_map(|caller| Some(format!("caller {:?}: {}", caller.name, config.caller_error(caller)?)));
+        match repeated.or_else(faulty) {
+            Some(what) => Err(ConfigError::Wrong { path: path.to_owned(), what }),
+            None => Ok(config),
+        }
+    }
+
+    /// Like [`Self::load`], but a faulty caller is no error: the running relay disables it.
+    ///
+    /// # Errors
+    /// [`ConfigError`].
+    pub fn load_with_faulty_callers(path: &Path) -> Result<Self, ConfigError> {
+        let tables = CallerTables::split(path, &read(path)?);
+        Ok(Self { callers: tables.callers, unreadable_callers: tables.unreadable, ..Self::parse(path, &tables.rest)? })
+    }
+
+    /// Parses the text of the file at `path`, and validates all but the callers.
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let mut config: Self =
-            toml::from_str(&text).map_err(|source| ConfigError::Form { path: path.to_owned(), source: Box::new(source) })?;
+            toml::from_str(text).map_err(|source| ConfigError::Form { path: path.to_owned(), source: Box::new(source) })?;
         path.clone_into(&mut config.path);
         config.resolve_paths(path.parent().unwrap_or(Path::new("")));
         match config.validation_error() {
@@ -332,16 +361,15 @@ impl Config {
         }
     }
 
-    /// Returns the first validation error.
+    /// Returns the first validation error outside the callers.
     fn validation_error(&self) -> Option<String> {
         let is_beyond = !self.listen.http.ip().is_loopback();
         if is_beyond && (self.listen.tls.is_none() || self.listen.hosts.is_empty()) {
             return Some(format!("{} is not a loopback address, so [listen] needs `hosts` and `tls`", self.listen.http));
         }
         let tenants: BTreeSet<&str> = self.tenants.iter().map(|it| it.id.as_str()).collect();
-        let callers: BTreeSet<&str> = self.callers.iter().map(|it| it.name.as_str()).collect();
-        if tenants.len() < self.tenants.len() || callers.len() < self.callers.len() {
-            return Some("two tenants have the same id, or two callers the same name".to_owned());
+        if tenants.len() < self.tenants.len() {
+            return Some("two tenants have the same id".to_owned());
         }
         if let Some(tenant) = self.tenants.iter().find(|it| !(1..=63).contains(&it.lanes)) {
             return Some(format!("tenant {:?}: `lanes` must be 1 to 63", tenant.id));
@@ -349,28 +377,28 @@ impl Config {
         if let Some(tenant) = self.tenants.iter().find(|it| it.content_max_mib == 0) {
             return Some(format!("tenant {:?}: `content_max_mib` must be at least 1; `content = \"none\"` stores less", tenant.id));
         }
-        if let Some(fault) = self.server_error(&tenants) {
-            return Some(fault);
-        }
-        self.callers.iter().find_map(|caller| {
-            let fault = if !tenants.contains(caller.tenant.as_str()) {
-                format!("there is no tenant {:?}", caller.tenant)
-            } else if caller.token_file.is_none() && caller.token_sha256.is_none() && caller.user.is_none() {
-                "add `token_file` or `user`, by which the relay recognises it".to_owned()
-            } else if let Some(digest) =
-                [&caller.token_sha256, &caller.telemetry_token_sha256].into_iter().flatten().find(|it| !is_sha256(it))
-            {
-                format!("{digest:?} is not a SHA-256: expected 64 hexadecimal digits")
-            } else if caller.user.is_some() && self.listen.socket.is_none() {
-                "`user` works only over the Unix socket: add `socket` to [listen]".to_owned()
-            } else if caller.agents.is_empty() || caller.subjects.is_empty() {
-                "add `agents` and `subjects`, which it may name".to_owned()
-            } else if caller.purpose.as_ref().is_some_and(|own| !caller.purposes.is_empty() && !caller.purposes.contains(own)) {
-                "its `purpose` is not among its `purposes`".to_owned()
-            } else {
-                return None;
-            };
-            Some(format!("caller {:?}: {fault}", caller.name))
+        self.server_error(&tenants)
+    }
+
+    /// Returns what is wrong with a caller's table. Health shows it, so it quotes no value that may be a secret.
+    pub(crate) fn caller_error(&self, caller: &CallerConfig) -> Option<String> {
+        let digests = [("token_sha256", &caller.token_sha256), ("telemetry_token_sha256", &caller.telemetry_token_sha256)];
+        let wrong_digest = digests.into_iter().find(|(_, digest)| digest.as_deref().is_some_and(|digest| !is_sha256(digest)));
+
+        Some(if !self.tenants.iter().any(|tenant| tenant.id == caller.tenant) {
+            format!("there is no tenant {:?}", caller.tenant)
+        } else if caller.token_file.is_none() && caller.token_sha256.is_none() && caller.user.is_none() {
+            "add `token_file` or `user`, by which the relay recognises it".to_owned()
+        } else if let Some((key, _)) = wrong_digest {
+            format!("`{key}` is not a SHA-256: expected 64 hexadecimal digits")
+        } else if caller.user.is_some() && self.listen.socket.is_none() {
+            "`user` works only over the Unix socket: add `socket` to [listen]".to_owned()
+        } else if caller.agents.is_empty() || caller.subjects.is_empty() {
+            "add `agents` and `subjects`, which it may name".to_owned()
+        } else if caller.purpose.as_ref().is_some_and(|own| !caller.purposes.is_empty() && !caller.purposes.contains(own)) {
+            "its `purpose` is not among its `purposes`".to_owned()
+        } else {
+            return None;
         })
     }
 
@@ -387,6 +415,11 @@ impl Config {
             Some(format!("mcp {:?}: {fault}", it.name))
         })
     }
+}
+
+/// Reads the text of a configuration file.
+pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
+    proofline_client::read_text(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
 }
 
 /// Returns the built-in patterns of secrets, and the tenant's own.

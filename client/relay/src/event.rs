@@ -19,6 +19,9 @@ use crate::{
     session_context::{BoundSession, ContextUpdate},
 };
 
+/// The resource that stands for what the arguments of a call leave out.
+const INCOMPLETE_ARGUMENTS: &str = "arguments:incomplete";
+
 /// Builds the event of an authorization request. `id` identifies it in the journal of the lane that proposes it.
 pub(crate) fn prepare_intent(
     request: &AuthorizationRequest,
@@ -78,8 +81,25 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
 /// Like [`fingerprint`], but of the call as it was made and not of its meaning, so that a retry survives a change of tool maps.
 pub(crate) fn request_fingerprint(request: &AuthorizationRequest, event: &v1::Event) -> [u8; 32] {
     let mut call = serde_json::json!([request.server, request.tool, request.call_id, request.arguments]);
+    // Other requests keep the fingerprints that earlier releases stored.
+    if request.arguments_digest.is_some() || request.arguments_incomplete {
+        call = serde_json::json!([call, request.arguments_digest, request.arguments_incomplete]);
+    }
     call.sort_all_objects();
     Sha256::new().chain_update(fingerprint(&v1::Event { body: None, ..event.clone() })).chain_update(call.to_string()).finalize().into()
+}
+
+/// Keeps every approval from covering an intent whose arguments are incomplete. Rules judge it as they judge any other.
+pub(crate) fn exclude_from_approvals(event: &mut v1::Event) {
+    let Some(Body::ActionIntent(intent)) = &mut event.body else { return };
+
+    // Without a digest the ledger neither requests an approval nor uses one.
+    intent.action_digest.clear();
+
+    // An earlier approval covers a call if its scope has all `ask-first` resources. No scope has this one.
+    let asking = intent.resources.iter().find(|resource| resource.tags.iter().any(|tag| tag == "ask-first"));
+    let uncovered = asking.map(|resource| v1::Resource { uri: INCOMPLETE_ARGUMENTS.to_owned(), ..resource.clone() });
+    intent.resources.extend(uncovered);
 }
 
 /// Builds the event of a caller's report, without its content.

@@ -55,6 +55,7 @@ impl Relay {
         let sum =
             |counter: fn(&DeliveryCounters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
         let content: Vec<_> = tenants().map(|tenant| tenant.content.queue.stats()).collect();
+        let certificate_warnings = tenants().filter_map(|tenant| Some(format!("tenant {}: {}", tenant.id, tenant.certificate_warning()?)));
         let health = HealthReport {
             ledger: match (away_s, is_refusing) {
                 (Some(_), _) => "away",
@@ -72,10 +73,17 @@ impl Relay {
             content_dropped: content.iter().map(|stats| stats.dropped.values().sum::<u64>() + stats.refused).sum(),
             content_error: content.iter().find_map(|stats| stats.error.clone()),
             problems: faults.iter().map(|(tenant, it)| TenantProblem { tenant, cause: it.cause.name(), message: &it.message }).collect(),
-            warnings: tenants().filter_map(|tenant| Some(format!("tenant {}: {}", tenant.id, tenant.certificate_warning()?))).collect(),
+            warnings: certificate_warnings.chain(self.configuration_warnings()).collect(),
         };
         let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
         response(if is_taking { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &health)
+    }
+
+    /// Returns why callers are disabled, and why the rest of the configuration file is not in force.
+    pub(crate) fn configuration_warnings(&self) -> Vec<String> {
+        let mut warnings = self.callers.faults();
+        warnings.extend(self.callers.reload_error().map(|error| format!("the changed configuration is not in force: {error}")));
+        warnings
     }
 }
 

@@ -242,6 +242,8 @@ async fn before_call(
         tool: call.tool_name.unwrap_or_default(),
         call_id: call.tool_use_id.unwrap_or(id),
         arguments: call.tool_input,
+        arguments_digest: None,
+        arguments_incomplete: false,
         cwd: call.cwd,
         prompt: None,
         action_key: None,
@@ -268,10 +270,12 @@ async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, call
         None => records.unmatched_calls(root)?.into_iter().map(|it| it.call).rfind(|it| it.id().starts_with(&prefix)),
     };
     let has_run = matches!(status, ReportedStatus::Succeeded | ReportedStatus::Unknown) || error_type.is_some();
-    if let Some(judged) = judged.filter(|it| has_run && it.is_hooked && !it.is_allowed) {
-        return Ok(stopped::record_run(root, &judged, caller, tenant).await?);
+    let stopped_call = judged.filter(|judged| judged.is_hooked && !judged.is_allowed);
+    if let Some(judged) = stopped_call.as_ref().filter(|_| has_run) {
+        return Ok(stopped::record_run(root, judged, caller, tenant).await?);
     }
-    let (id, call_id) = id.zip(call_id).ok_or_else(|| ApiError::unknown_id(&prefix))?;
+    let stopped_ids = || stopped_call.as_ref().map(|judged| (judged.id().to_owned(), judged.id().to_owned()));
+    let (id, call_id) = id.zip(call_id).or_else(stopped_ids).ok_or_else(|| ApiError::unknown_id(&prefix))?;
     let mut outcome = OutcomeReport {
         status,
         error_type: error_type.unwrap_or_default(),
@@ -285,7 +289,8 @@ async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, call
     };
     outcome.note_cuts(body, "tool_response");
     tenant.report(&id, caller, outcome, false).await?;
-    if status != ReportedStatus::Unknown {
+    // Telemetry may still show that a stopped call ran.
+    if status != ReportedStatus::Unknown && stopped_call.is_none() {
         tenant.store.write_best_effort(vec![records.note_outcome(root, &call_id)]).await;
     }
     Ok(())

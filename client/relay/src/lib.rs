@@ -24,6 +24,7 @@ mod forwarder;
 mod grpc;
 mod health;
 mod hooks;
+mod http_client;
 mod identity;
 mod idle_sessions;
 mod in_flight;
@@ -98,7 +99,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
         );
     }
     let (identities, mcp) = (identity::TokenVerifier::new(&config.identities)?, mcp::UpstreamServers::new(&config.mcp_servers)?);
-    let relay = Arc::new(Relay { callers: caller::CallerRegistry::new(&config.callers)?, tenants, identities, mcp });
+    let relay = Arc::new(Relay { callers: caller::CallerRegistry::new(&config), tenants, identities, mcp });
     tokio::spawn(stop.clone().run_until_cancelled_owned(reload::follow(Arc::clone(&relay), config.clone())));
     let admissions = relay.tenants.values().map(|tenant| tokio::time::timeout(ADMISSION_TIMEOUT, tenant.admission()));
     let is_stale = join_all(admissions).await.contains(&Ok(false));

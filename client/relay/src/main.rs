@@ -80,7 +80,7 @@ fn main() -> ExitCode {
 #[tokio::main(worker_threads = 8)]
 async fn serve(config: &Path) -> Result<()> {
     log();
-    let config = Config::load(config)?;
+    let config = Config::load_with_faulty_callers(config)?;
     let stop = CancellationToken::new();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let asked = stop.clone();
@@ -103,7 +103,7 @@ fn check_file(config: &Path) -> Result<()> {
 #[tokio::main]
 async fn take_over(config: &Path) -> Result<()> {
     log();
-    recover(&Config::load(config)?).await
+    recover(&Config::load_with_faulty_callers(config)?).await
 }
 
 /// The agent waits for it: neither threads nor a log.

@@ -41,7 +41,7 @@ pub(crate) enum RequestState {
     /// The call may run, and its outcome is awaited.
     Running(AuthorizationResponse, Box<RunningCall>),
     Completed(AuthorizationResponse),
-    /// The response is not stored: a retry is proposed anew.
+    /// The response is not final: a retry is proposed anew.
     Retryable(AuthorizationResponse),
 }
 
@@ -54,6 +54,16 @@ pub(crate) struct RunningCall {
     pub(crate) session: String,
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(crate) call: Option<Box<ToolCall>>,
+}
+
+impl RunningCall {
+    /// Returns the id of its intent.
+    pub(crate) fn event_id(&self) -> Vec<u8> {
+        match &self.authorization {
+            Authorization::Permit(permit) => permit.decided().event_id.clone(),
+            Authorization::FailOpen(intent) => intent.event_id.clone(),
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -1,64 +1,112 @@
 //! Follows the configuration file while the relay runs: its callers, their token files, and the lists of tool maps.
 //!
-//! Invariant: a file with an error changes no caller. Every other key needs a restart.
+//! Invariants: a caller has access only while the file has its table, and its credentials can be read, whatever else is wrong. While the
+//! rest of the file has an error, no new caller is admitted. Every other key needs a restart.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
-use crate::{Relay, caller::CallerRegistry, config::Config};
+use crate::{
+    Relay,
+    caller::USERS_FILE,
+    config::{self, CallerTables, Config},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a writer gets to finish after a change was seen. Half a file would disable callers for a moment.
+const SETTLE_DELAY: Duration = Duration::from_millis(100);
 
 /// Differs once a file has been written, replaced, removed, or given another mode.
 type FileVersion = Option<(u64, i64, i64)>;
 
+struct Reloader {
+    relay: Arc<Relay>,
+    started: Config,
+    /// The names of the callers in the last configuration whose tool maps were in force.
+    admitted: BTreeSet<String>,
+    token_files: Vec<PathBuf>,
+}
+
 /// Never returns.
 pub(crate) async fn follow(relay: Arc<Relay>, started: Config) {
+    let admitted = started.callers.iter().map(|caller| caller.name.clone()).collect();
+    let mut reloader = Reloader { relay, started, admitted, token_files: Vec::new() };
+
     // The first round reads the file again: it may have changed while the relay started.
-    let (mut latest, mut seen) = (started.clone(), Vec::new());
+    let mut seen = Vec::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let files = latest.callers.iter().filter_map(|caller| caller.token_file.as_deref()).chain([started.path.as_path()]);
-        let versions: Vec<_> = files.map(version).collect();
-        if versions == seen {
+        // A fault may end without a change of these files, as when the process had too many open ones.
+        if reloader.versions() == seen && reloader.relay.configuration_warnings().is_empty() {
             continue;
         }
-        seen = versions;
-        let error = tokio::task::block_in_place(|| reload(&relay, &started, &mut latest)).err().map(|error| format!("{error:#}"));
-        if let Some(error) = &error {
+
+        tokio::time::sleep(SETTLE_DELAY).await;
+        seen = reloader.versions();
+        tokio::task::block_in_place(|| reloader.reload());
+    }
+}
+
+impl Reloader {
+    fn versions(&self) -> Vec<FileVersion> {
+        let files = self.token_files.iter().map(PathBuf::as_path).chain([self.started.path.as_path(), Path::new(USERS_FILE)]);
+        files.map(|file| fs::metadata(file).ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))).collect()
+    }
+
+    fn reload(&mut self) {
+        let path = &self.started.path;
+        let text = config::read(path);
+        // A file that cannot be read has no callers.
+        let mut tables = text.as_ref().map_or_else(|_| CallerTables::default(), |text| CallerTables::split(path, text));
+
+        // Before the callers, so that no new one is judged without its map.
+        let latest = text.map_err(anyhow::Error::from).and_then(|_| self.reload_maps(&tables.rest));
+        if latest.is_ok() {
+            self.admitted = tables.callers.iter().map(|caller| caller.name.clone()).collect();
+        }
+
+        tables.callers.retain(|caller| self.admitted.contains(&caller.name));
+        self.token_files = tables.callers.iter().filter_map(|caller| caller.token_file.clone()).collect();
+        self.relay.callers.update(&self.started, &tables.callers, tables.unreadable);
+
+        self.set_error(match latest {
+            Ok(latest) if fixed_part(&latest) == fixed_part(&self.started) => None,
+            Ok(_) => Some(format!("only callers and `tools` are reloaded, and the other changes in {} need a restart", path.display())),
+            Err(error) => Some(format!("{error:#}")),
+        });
+    }
+
+    fn reload_maps(&self, text: &str) -> Result<Config> {
+        let latest = Config::parse(&self.started.path, text)?;
+        for config in &latest.tenants {
+            if let Some(tenant) = self.relay.tenants.get(&config.id) {
+                tenant.maps.reconfigure(&config.tools).with_context(|| format!("tenant {:?}", config.id))?;
+            }
+        }
+        Ok(latest)
+    }
+
+    fn set_error(&self, error: Option<String>) {
+        // Anybody can read it, and the further lines of a syntax error quote the file.
+        let first_line = error.as_deref().and_then(|error| error.lines().next()).map(str::to_owned);
+        if let Some(error) = error.filter(|_| first_line != self.relay.callers.reload_error()) {
             tracing::error!("the changed configuration is not in force: {error}");
         }
-        // Callers can read it, and the further lines of a syntax error quote the file.
-        relay.callers.set_reload_error(error.and_then(|error| error.lines().next().map(str::to_owned)));
+        self.relay.callers.set_reload_error(first_line);
     }
-}
-
-fn version(file: &Path) -> FileVersion {
-    fs::metadata(file).ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
-}
-
-fn reload(relay: &Relay, started: &Config, latest: &mut Config) -> Result<()> {
-    *latest = Config::load(&started.path)?;
-    let callers = CallerRegistry::new(&latest.callers)?;
-    // Before the callers, so that no new one is judged without its map.
-    for config in &latest.tenants {
-        if let Some(tenant) = relay.tenants.get(&config.id) {
-            tenant.maps.reconfigure(&config.tools).with_context(|| format!("tenant {:?}", config.id))?;
-        }
-    }
-    relay.callers.replace(callers);
-    ensure!(
-        fixed_part(latest) == fixed_part(started),
-        "only callers and `tools` are reloaded, and the other changes in {} need a restart",
-        started.path.display()
-    );
-    Ok(())
 }
 
 /// Describes what only a restart can change.
 fn fixed_part(config: &Config) -> String {
-    let mut config = Config { callers: Vec::new(), ..config.clone() };
+    let mut config = Config { callers: Vec::new(), unreadable_callers: Vec::new(), ..config.clone() };
     config.tenants.iter_mut().for_each(|tenant| tenant.tools.clear());
     format!("{config:?}")
 }

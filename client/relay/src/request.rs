@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proofline_proto::{content::PROMPT, v1};
+use proofline_tools::ToolResult;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -33,6 +34,11 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) call_id: String,
     #[serde(default)]
     pub(crate) arguments: Value,
+    /// Identifies values of which `arguments` has only a rendering. An approval binds both.
+    pub(crate) arguments_digest: Option<String>,
+    /// The call has a value that neither `arguments` nor `arguments_digest` identifies, so no approval may let it run.
+    #[serde(default)]
+    pub(crate) arguments_incomplete: bool,
     pub(crate) cwd: Option<String>,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
@@ -111,6 +117,16 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
+    /// Takes the result out of the report. If it says that the tool failed, so does the report afterwards.
+    pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
+        let result = ToolResult::read(self.result.take()?);
+        if result.is_error && self.status == ReportedStatus::Succeeded {
+            self.status = ReportedStatus::Failed;
+            "tool_error".clone_into(&mut self.error_type);
+        }
+        Some(result)
+    }
+
     /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The result becomes its mark,
     /// and `error_type` carries that too: resources that the tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {

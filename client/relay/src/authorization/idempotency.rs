@@ -1,5 +1,6 @@
 //! The idempotency records that are stored on disk under a caller's request id.
 
+use proofline_client::ProposalDecision;
 use proofline_proto::v1;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     clock::now_s,
     fault::{Fault, FaultCause},
-    open_requests::PendingApproval,
+    open_requests::{PendingApproval, PendingRequest},
     request::OutcomeReport,
     response::{ApiError, AuthorizationResponse, ErrorCode},
     store::{RelayStore, WriteOp},
@@ -28,11 +29,20 @@ pub(super) struct IdempotencyRecord {
     /// For a request that awaits approval: what is proposed again afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) waits: Option<PendingApproval>,
+    /// For a call that may not run: its intent as the log has it, for a report that it ran anyway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stopped_intent: Option<Vec<u8>>,
 }
 
 impl IdempotencyRecord {
     pub(super) fn new(fingerprint: [u8; 32], answer: AuthorizationResponse) -> Self {
-        Self { fingerprint, answer, outcome: None, result: None, waits: None }
+        Self { fingerprint, answer, outcome: None, result: None, waits: None, stopped_intent: None }
+    }
+
+    /// Returns the record of a call that may not run.
+    pub(super) fn stopped(pending: &PendingRequest, decision: &ProposalDecision, answer: AuthorizationResponse) -> Self {
+        let intent = v1::Event { event_id: decision.event_id.clone(), payloads: Vec::new(), provenance: None, ..pending.event.clone() };
+        Self { stopped_intent: Some(intent.encode_to_vec()), ..Self::new(pending.fingerprint, answer) }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -48,14 +58,13 @@ impl IdempotencyRecord {
         records.idempotency_record(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
     }
 
-    /// Checks a report on a completed call. Repeating the same outcome is idempotent.
+    /// Checks a report on an allowed call that is completed. Repeating the same outcome is idempotent.
     pub(super) fn check_repeated_outcome(&self, digest: &str) -> Result<(), ApiError> {
         let conflict = |error, message: &str| Err(ApiError::new(error, message));
         match &self.outcome {
             Some((known, _)) if known == digest => Ok(()),
             Some(_) => conflict(ErrorCode::AlreadyReported, "another outcome was reported"),
-            None if self.answer.go => conflict(ErrorCode::AlreadyReported, "the time for a report is over, and the outcome is UNKNOWN"),
-            None => conflict(ErrorCode::NotAllowed, "the call was not allowed, so it cannot have an outcome"),
+            None => conflict(ErrorCode::AlreadyReported, "the time for a report is over, and the outcome is UNKNOWN"),
         }
     }
 }
@@ -73,7 +82,7 @@ pub(crate) fn stored_outcome(
     Ok(Some((v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?, result)))
 }
 
-fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
+pub(super) fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
     Fault::new(FaultCause::DiskError, format!("the stored answer to {key:?} is damaged: {error}"))
 }
 

@@ -106,7 +106,7 @@ pub(super) fn with_values(mut answer: AuthorizationResponse, values: &[Unreadabl
 
 pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     let how = if decision.receipt.action_digest.is_empty() {
-        "that is impossible without the arguments of the call: send `arguments`".to_owned()
+        "that is impossible without the complete arguments of the call: send `arguments`".to_owned()
     } else {
         format!("a responder can grant it with `proofline approval grant {}`. Then ask again with the same id", decision.index)
     };

@@ -26,17 +26,29 @@ use crate::{
     context_store::TreeState,
     event::{fingerprint, request_id},
     fault::Fault,
-    open_requests::{Authorization, RequestState, RunningCall},
+    open_requests::{Authorization, RequestState},
     request::{OutcomeReport, ReportedStatus},
-    response::{ApiError, AuthorizationResponse, Durability, ErrorCode},
+    response::{ApiError, AuthorizationResponse, Durability, Verdict},
     session_context::ContextUpdate,
     session_memory::{MemoryItem, TEXT_BYTES_MAX, TextSource},
     store::WriteOp,
     tenant::Tenant,
+    tool_call::ToolCall,
 };
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The call that a report is about.
+pub(super) struct EndedCall<'a> {
+    pub(super) key: &'a str,
+    pub(super) answer: &'a AuthorizationResponse,
+    pub(super) session: &'a str,
+    /// The id of its intent.
+    pub(super) event_id: Vec<u8>,
+    /// If absent, the session's memory may have it.
+    pub(super) call: Option<&'a ToolCall>,
+}
 
 impl Tenant {
     /// Reports the outcome of a call, which is on disk on return. With `wait` it makes one attempt to get it into the log.
@@ -51,25 +63,19 @@ impl Tenant {
     ) -> Result<Durability, ApiError> {
         let key = request_id(caller, id);
         let digest = idempotency::digest(&report);
-        let open = match self.find_request(&key)? {
-            RequestLookup::Open(open) => open,
-            RequestLookup::Completed(remembered) => return remembered.check_repeated_outcome(&digest).map(|()| Durability::OnDisk),
-            RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
+        let RequestLookup::Open(open) = self.find_request(&key)? else {
+            return self.report_not_running(id, caller, report, wait).await;
         };
         let mut stage = Arc::clone(&open.stage).lock_owned().await;
         let RequestState::Running(answer, run) = &*stage else {
-            // A retry may have waited for its first attempt.
-            if let Some(remembered) = IdempotencyRecord::read(&self.store, &key)?.filter(|it| it.answer.go) {
-                return remembered.check_repeated_outcome(&digest).map(|()| Durability::OnDisk);
-            }
-            return Err(ApiError::new(ErrorCode::NotAllowed, "the call was not allowed, so it cannot have an outcome"));
+            drop(stage);
+            return self.report_not_running(id, caller, report, wait).await;
         };
-        let result = report.result.take().map(ToolResult::read);
-        if result.as_ref().is_some_and(|result| result.is_error) && report.status == ReportedStatus::Succeeded {
-            (report.status, report.error_type) = (ReportedStatus::Failed, "tool_error".to_owned());
-        }
+
+        let result = report.take_result();
         let (answer, mut update) = (answer.clone(), ContextUpdate::new(self, caller.name()));
-        let outcome = self.read_result(&mut update, (&key, &answer), run, &report, result.as_ref()).await?;
+        let ended = EndedCall { key: &key, answer: &answer, session: &run.session, event_id: run.event_id(), call: run.call.as_deref() };
+        let outcome = self.read_result(&mut update, ended, &report, result.as_ref()).await?;
         let tree = update.tree(&run.session)?;
         update.commit().await?;
         let result = self.content.push_result(caller.name(), result.as_ref().map(|result| &result.value))?;
@@ -106,19 +112,31 @@ impl Tenant {
         Ok(Durability::OnDisk)
     }
 
+    /// Takes a report on a call that has ended, or that was not allowed.
+    async fn report_not_running(&self, id: &str, caller: &Caller, report: OutcomeReport, wait: bool) -> Result<Durability, ApiError> {
+        let key = request_id(caller, id);
+        let record = IdempotencyRecord::read(&self.store, &key)?.ok_or_else(|| ApiError::unknown_id(id))?;
+        if record.answer.go {
+            return record.check_repeated_outcome(&idempotency::digest(&report)).map(|()| Durability::OnDisk);
+        }
+
+        self.report_stopped(&key, caller, &record, report).await?;
+        let newest = *self.store.newest().borrow();
+        Ok(if wait && self.progress.wait_for_position(newest).await { Durability::InLog } else { Durability::OnDisk })
+    }
+
     /// Applies the tool map to a result, and remembers the result and its records for the session's later calls.
-    async fn read_result(
+    pub(super) async fn read_result(
         &self,
         update: &mut ContextUpdate<'_>,
-        (key, answer): (&str, &AuthorizationResponse),
-        run: &RunningCall,
+        EndedCall { key, answer, session, event_id, call }: EndedCall<'_>,
         report: &OutcomeReport,
         result: Option<&ToolResult>,
     ) -> Result<v1::ActionOutcome, Fault> {
-        let tree = update.tree(&run.session)?;
-        let recalled = if run.call.is_none() { self.memory.call(&tree.key, key).await } else { None };
-        let Some(call) = run.call.as_ref().or(recalled.as_ref()) else {
-            update.mark(&run.session, TreeState::UNKNOWN)?;
+        let tree = update.tree(session)?;
+        let recalled = if call.is_none() { self.memory.call(&tree.key, key).await } else { None };
+        let Some(call) = call.or(recalled.as_deref()) else {
+            update.mark(session, TreeState::UNKNOWN)?;
             return self.outcome(report, CallEffects::default()).map(|(outcome, _)| outcome);
         };
         let (maps, has_succeeded) = (call.maps.clone().unwrap_or_else(|| self.maps.active()), report.status == ReportedStatus::Succeeded);
@@ -130,10 +148,6 @@ impl Tenant {
         let (outcome, owners) = self.outcome(report, effects)?;
         let mut scope = call.scope.clone();
         scope.subjects.extend(owners.iter().cloned());
-        let event_id = match &run.authorization {
-            Authorization::Permit(permit) => permit.decided().event_id.clone(),
-            Authorization::FailOpen(intent) => intent.event_id.clone(),
-        };
         let source =
             TextSource { event_id, index: answer.index.as_ref().and_then(|index| index.parse().ok()), tool: call.tool.clone(), owners };
         let text = result.filter(|result| result.value != Value::Null).map(|result| {
@@ -143,9 +157,9 @@ impl Tenant {
             MemoryItem::Text(SessionText::Result(if call.is_untrusted || is_untrusted { text.untrusted() } else { text }), source)
         });
         let records = classifier.into_records().into_iter().map(|(uri, record)| MemoryItem::Record(uri, record));
-        self.remember(update, &run.session, &scope, text.into_iter().chain(records))?;
+        self.remember(update, session, &scope, text.into_iter().chain(records))?;
         let is_unread = report.is_cut || report.error_type == proofline_ledger::UNREADABLE_RESULT;
-        update.mark(&run.session, TreeState { read_free_text: is_unread || is_untrusted, ..TreeState::default() })?;
+        update.mark(session, TreeState { read_free_text: is_unread || is_untrusted, ..TreeState::default() })?;
         Ok(outcome)
     }
 
@@ -208,7 +222,9 @@ impl Tenant {
             let remembered = IdempotencyRecord::read(&self.store, &key)?;
             let id = key.split_once('/').map_or("", |(_, id)| id);
             let fingerprint = remembered.as_ref().map_or_else(|| fingerprint(&event), |it| it.fingerprint);
-            let answer = remembered.map_or_else(|| messages::allowed(id, permit.decided()), |it| it.answer);
+            // A crash may have left the answer of the attempt before the approval or the sign-in.
+            let is_final = |answer: &AuthorizationResponse| !matches!(answer.verdict, Verdict::RequireApproval | Verdict::StepUp);
+            let answer = remembered.map(|record| record.answer).filter(is_final).unwrap_or_else(|| messages::allowed(id, permit.decided()));
             let run = self.run(Authorization::Permit(permit), &event, None);
             self.open_request(&key, fingerprint, RequestState::Running(answer, run));
         }

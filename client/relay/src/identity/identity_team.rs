@@ -27,7 +27,7 @@ impl IdentityTeamClient {
     pub(crate) fn new(config: &IdentityTeamConfig) -> Result<Self> {
         let token = token(&config.token_file).with_context(|| config.token_file.display().to_string())?;
         let address = format!("{}/v1/sign-in", secure(&config.relay)?.trim_end_matches('/'));
-        Ok(Self { address, token, http: client()? })
+        Ok(Self { http: client(&address)?, address, token })
     }
 
     /// Forwards a sign-in, and returns that relay's response.

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::SPIFFE;
 use crate::{
     config::IdentityConfig,
+    http_client,
     response::{ApiError, ErrorCode},
 };
 
@@ -30,7 +31,6 @@ const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 #[derive(Debug)]
 pub(super) struct JwksCache {
     source: JwksSource,
-    http: reqwest::Client,
     cached: Mutex<CachedKeys>,
     /// Locked during a fetch.
     attempted_at: tokio::sync::Mutex<Option<Instant>>,
@@ -74,7 +74,7 @@ impl JwksCache {
                 JwksSource::Discovery(secure(issuer)?)
             }
         };
-        Ok(Self { source: place, http: client()?, cached: Mutex::default(), attempted_at: tokio::sync::Mutex::default() })
+        Ok(Self { source: place, cached: Mutex::default(), attempted_at: tokio::sync::Mutex::default() })
     }
 
     /// Returns the key that a token names. A token with a known key waits only briefly for the issuer.
@@ -131,7 +131,7 @@ impl JwksCache {
     }
 
     async fn get<T: DeserializeOwned>(&self, address: &str) -> Result<T> {
-        let answer = self.http.get(address).send().await?.error_for_status()?;
+        let answer = client(address)?.get(address).send().await?.error_for_status()?;
         answer.json().await.with_context(|| address.to_owned())
     }
 }
@@ -157,11 +157,9 @@ fn signing_key(mut key: Map<String, Value>) -> Option<Jwk> {
     serde_json::from_value(key.into()).ok().filter(|_| is_for_tokens && may_verify)
 }
 
-pub(super) fn client() -> Result<reqwest::Client> {
-    // Another part of the process may have chosen before.
-    drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-    let client = reqwest::Client::builder().timeout(FETCH_TIMEOUT).redirect(reqwest::redirect::Policy::none());
-    Ok(client.build()?)
+pub(super) fn client(address: &str) -> Result<reqwest::Client> {
+    let builder = http_client::builder_for(&address.parse()?);
+    Ok(builder.timeout(FETCH_TIMEOUT).redirect(reqwest::redirect::Policy::none()).build()?)
 }
 
 /// Keys and tokens go over TLS, or stay on the machine.

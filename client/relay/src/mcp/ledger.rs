@@ -186,6 +186,9 @@ pub(super) async fn authorize_action(
     request: AuthorizationRequest,
 ) -> Result<AuthorizationResponse, ApiError> {
     let mut action = json!([request.session, request.agent, request.server, request.tool, request.arguments]);
+    if let Some(digest) = &request.arguments_digest {
+        action = json!([action, digest]);
+    }
     action.sort_all_objects();
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
     tenant.authorize_action(AuthorizationRequest { via: "/mcp", ..request }, &action, caller).await

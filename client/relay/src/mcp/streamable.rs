@@ -17,7 +17,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header},
     routing::post,
 };
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -33,6 +33,7 @@ use crate::{
     Relay,
     caller::{Caller, RequestOrigin, token},
     config::ServerConfig,
+    http_client,
     response::{ApiError, ErrorCode, response},
     tenant::Tenant,
 };
@@ -70,13 +71,13 @@ const RESPONSE_BYTES_MAX: usize = 24 << 20;
 pub(crate) struct UpstreamServers {
     /// By tenant and name.
     known: BTreeMap<(String, String), UpstreamServer>,
-    http: reqwest::Client,
     pub(super) gate: Arc<CallGate>,
 }
 
 #[derive(Debug)]
 struct UpstreamServer {
     url: reqwest::Url,
+    http: reqwest::Client,
     headers: HeaderMap,
 }
 
@@ -86,17 +87,12 @@ pub(crate) struct UpstreamMarker;
 
 impl UpstreamServers {
     pub(crate) fn new(configured: &[ServerConfig]) -> Result<Self> {
-        // Another part of the process may have chosen before.
-        drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-        // An answer may take as long as its tool does, so only connecting has a bound.
-        let http =
-            reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(reqwest::redirect::Policy::custom(follow_own_redirect));
         let mut known = BTreeMap::new();
         for of in configured {
             let server = UpstreamServer::new(of).with_context(|| format!("mcp {:?}", of.name))?;
             known.insert((of.tenant.clone(), of.name.clone()), server);
         }
-        Ok(Self { known, http: http.build()?, gate: Arc::default() })
+        Ok(Self { known, gate: Arc::default() })
     }
 }
 
@@ -122,7 +118,11 @@ impl UpstreamServer {
             let token = token(file).with_context(|| file.display().to_string())?;
             headers.insert(header::AUTHORIZATION, format!("Bearer {token}").parse()?);
         }
-        Ok(Self { url, headers })
+
+        // An answer may take as long as its tool does, so only connecting has a bound.
+        let http = http_client::builder_for(&url).connect_timeout(CONNECT_TIMEOUT);
+        let http = http.redirect(reqwest::redirect::Policy::custom(follow_own_redirect)).build()?;
+        Ok(Self { url, http, headers })
     }
 }
 
@@ -181,7 +181,7 @@ async fn proxy_request(
     if request.headers.contains_key(header::CONTENT_ENCODING) {
         return Err(ApiError::invalid("content-encoding", "the proxy cannot read compressed requests"));
     }
-    let by = client_from_headers(tenant, caller, name, "streamable-http", |header| {
+    let by = client_from_headers(tenant, caller.clone(), name, "streamable-http", |header| {
         request.headers.get(header)?.to_str().ok().map(str::to_owned)
     });
     let is_message = request.method == Method::POST;
@@ -210,14 +210,14 @@ async fn proxy_request(
     }
     // Other methods have no message, and nothing else could be decided.
     let body = if is_message { request.body } else { Bytes::new() };
-    let sent = relay.mcp.http.request(request.method, server.url.clone()).headers(headers).body(body).send().await;
-    match sent {
+    let sending = server.http.request(request.method, server.url.clone()).headers(headers).body(body).send();
+    match caller.until_revoked(sending).await? {
         Ok(answer) => {
             passing.begin(&answer);
             Ok(match unsupported(name, &answer, has_own_token) {
                 // While it negotiates a version, the TypeScript SDK shows the message of no other error status.
                 Some(message) => response(StatusCode::BAD_REQUEST, &error(&id, REFUSED, &message)),
-                None => stream_response(answer, passing),
+                None => stream_response(answer, passing, &caller),
             })
         }
         Err(error) => {
@@ -348,8 +348,8 @@ impl Drop for ResponseTap {
     }
 }
 
-/// Lets an answer through as it comes.
-fn stream_response(answer: reqwest::Response, passing: ResponseTap) -> Response<Body> {
+/// Lets an answer through as it comes, as long as the caller has access.
+fn stream_response(answer: reqwest::Response, passing: ResponseTap, caller: &Caller) -> Response<Body> {
     let (status, mut headers) = (answer.status(), forwarded_headers(answer.headers()));
     // Its challenge would start an OAuth flow for another address than the proxy's.
     if headers.remove(header::WWW_AUTHENTICATE).is_some() {
@@ -363,7 +363,7 @@ fn stream_response(answer: reqwest::Response, passing: ResponseTap) -> Response<
         }
         Some((chunk?, (answer, passing)))
     });
-    let mut response = Response::new(Body::from_stream(stream));
+    let mut response = Response::new(Body::from_stream(stream.take_until(caller.revoked())));
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     response.extensions_mut().insert(UpstreamMarker);

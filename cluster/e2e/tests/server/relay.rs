@@ -20,7 +20,9 @@ mod mcp_calls;
 mod ordinary_input;
 mod prompt_authors;
 mod provenance;
+mod removed_callers;
 mod signing_in;
+mod stopped_calls;
 mod telemetry;
 mod tool_maps;
 
@@ -279,7 +281,6 @@ async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
 
     assert_eq!(relayed.unresolved(), 1, "one call may run, and was asked for once");
     let report = |status: &'static str| json!({ "status": status });
-    assert_eq!(relayed.call("POST", "/v1/ask/d/outcome", &report("succeeded")).await.0, 409);
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202);
     relayed.restart().await;
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202, "the same again is fine");

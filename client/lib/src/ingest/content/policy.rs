@@ -105,8 +105,18 @@ impl ContentPolicy {
     /// # Errors
     /// [`ContentError::Key`].
     pub fn bind_arguments(&self, intent: &mut v1::Event, exact: &str) -> Result<Content, ContentError> {
+        self.bind_arguments_with(intent, exact, None)
+    }
+
+    /// Like [`Self::bind_arguments`], for values that their text does not identify. `values_digest` identifies them. It enters only the
+    /// salt, so an approval binds it, and nobody can test a guess against it.
+    ///
+    /// # Errors
+    /// [`ContentError::Key`].
+    pub fn bind_arguments_with(&self, intent: &mut v1::Event, exact: &str, values_digest: Option<&str>) -> Result<Content, ContentError> {
         let session = intent.session.as_ref().map_or("", |session| session.session_id.as_str());
-        let salt = self.keyed_digest(&intent.tenant_id, &["arguments", session, exact])?;
+        let parts: Vec<_> = ["arguments", session, exact].into_iter().chain(values_digest).collect();
+        let salt = self.keyed_digest(&intent.tenant_id, &parts)?;
         let content = Content::verbatim(ARGUMENTS, JSON, salt, redact_and_cut(self.0.redactor(), exact));
         if let Some(Body::ActionIntent(action)) = &mut intent.body {
             action.action_digest.clone_from(&content.commitment.digest);

@@ -118,7 +118,8 @@ async fn a_relay_that_others_manage_takes_the_printed_caller_without_a_restart()
 
     fs::write(&relayed.relay.config, config.replace("vantage =", "tools = [\"codex\"]\nvantage =")).unwrap();
     status_until(&relayed, &token, |_, status| status["has_tool_map"] == true).await;
-    for (wrong, expected) in [("nonsense", "relay.toml"), (&config.replace("vantage =", "lanes = 3\nvantage ="), "need a restart")] {
+    let unreadable = format!("nonsense\n{config}");
+    for (wrong, expected) in [(&unreadable, "relay.toml"), (&config.replace("vantage =", "lanes = 3\nvantage ="), "need a restart")] {
         fs::write(&relayed.relay.config, wrong).unwrap();
         status_until(&relayed, &token, |_, status| {
             status["config_error"].as_str().is_some_and(|error| error.contains(expected) && !error.contains("nonsense"))
