@@ -185,6 +185,11 @@ impl ProgramSpec {
         SubcommandWords::of(self.does.values().flatten().filter(|pattern| pattern.matches(invocation)))
     }
 
+    /// Returns whether a pattern names a word as a subcommand.
+    pub(crate) fn names_subcommand(&self, word: &str) -> bool {
+        SubcommandWords::of(self.does.values().flatten()).find(word).is_some()
+    }
+
     /// Returns the index of the operand after the subcommand, if that subcommand runs another command.
     pub(crate) fn command_start(&self, invocation: &Invocation<'_>) -> Option<usize> {
         let patterns = [Effect::Run, Effect::RunRemote].into_iter().filter_map(|effect| self.does.get(&effect)).flatten();

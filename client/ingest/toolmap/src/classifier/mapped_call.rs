@@ -74,8 +74,7 @@ impl MappedCall<'_> {
             }
 
             meaning.add_guess(guess);
-            effects.reads.extend(guessed.reads);
-            effects.writes.extend(guessed.writes);
+            effects.add_files_of(*guessed);
         }
         effects.finish(&mut meaning);
 

@@ -1,6 +1,6 @@
 //! Programs that read, write, move and remove files.
 
-use super::{Command, Context, LineEffects, Stream, Walker};
+use super::{Command, Context, LineEffects, Stream, Walker, naming::last_step};
 use crate::{
     program::{Effect, ProgramKind, matches_glob},
     shell::Dialect,
@@ -23,6 +23,8 @@ const SECRET_FILES: [&str; 11] = [
 ];
 /// A longer word is text, not a path.
 const PATH_BYTES_MAX: usize = 4_096;
+/// Keeps the search of a word for a substitution linear.
+const SED_COMMANDS_MAX: usize = 8;
 const DISKS: [&str; 8] = ["disk", "hd", "mmcblk", "nvme", "rdisk", "sd", "vd", "xvd"];
 /// The options of PowerShell's cmdlets that name files.
 const PATH_OPTIONS: [&str; 3] = ["-path", "-literalpath", "-filepath"];
@@ -161,9 +163,11 @@ impl Walker<'_> {
             self.effects.note_pattern(pattern, &self.workspace);
         }
         if command.name.ends_with("sed") && command.invocation.has(&["-i", "--in-place"]) {
-            // BSD's `sed -i` takes the suffix of a backup as a word of its own, and no script begins with a dot.
-            let operands = command.invocation.texts().skip_while(|word| skipped == 1 && word.starts_with('.'));
-            for path in self.paths(operands.filter(|word| !word.is_empty()).skip(skipped)) {
+            let files = || command.invocation.texts().filter(|word| !word.is_empty()).skip(skipped);
+            // BSD's `sed -i` takes a suffix, so the script may be among these.
+            self.hidden_names.extend(files().filter(|word| is_sed_script(word)).filter_map(last_step).map(str::to_owned));
+
+            for path in self.paths(files()) {
                 self.write_file(path, Stream::ExistingFile);
             }
             return Stream::Unknown;
@@ -372,4 +376,15 @@ impl Walker<'_> {
             }
         }
     }
+}
+
+/// Recognises a substitution, and text that is inserted.
+fn is_sed_script(word: &str) -> bool {
+    let substitutes = |(before, rest): (&str, &str)| {
+        let delimiter = rest.chars().next().filter(|delimiter| "/|#,@:!%;~".contains(*delimiter));
+        !before.ends_with(char::is_alphabetic) && delimiter.is_some_and(|delimiter| rest.matches(delimiter).nth(2).is_some())
+    };
+    let mut commands =
+        word.match_indices('s').take(SED_COMMANDS_MAX).map(|(position, _)| (word.split_at(position).0, word.split_at(position + 1).1));
+    word.contains(['\\', '=', ' ']) || commands.any(substitutes)
 }

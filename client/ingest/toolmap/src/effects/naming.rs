@@ -64,8 +64,7 @@ impl Command<'_> {
         let operands = self.invocation.operands.iter().filter(is_doubtful).map(|operand| operand.text);
         let values = self.invocation.options.iter().filter(|option| option.is_ambiguous).filter_map(|option| option.value);
 
-        let last_steps = operands.chain(values).filter_map(|word| word.rsplit(['/', '\\']).find(|step| !step.is_empty()));
-        last_steps.map(str::to_owned).collect()
+        operands.chain(values).filter_map(last_step).map(str::to_owned).collect()
     }
 }
 
@@ -123,7 +122,6 @@ impl Walker<'_> {
             return None;
         }
 
-        let is_plain = |text: &str| !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || "._-/~:,[]".contains(letter));
         let Some((scheme, rest)) = value.split_once("://") else {
             return is_plain(value).then(|| value.to_owned());
         };
@@ -134,6 +132,19 @@ impl Walker<'_> {
         let is_scheme = !scheme.is_empty() && scheme.chars().all(|letter| letter.is_ascii_lowercase() || letter == '+');
         (is_scheme && is_plain(host) && !path.contains('@')).then(|| format!("{scheme}://{host}"))
     }
+}
+
+pub(super) fn last_step(word: &str) -> Option<&str> {
+    word.rsplit(['/', '\\']).find(|step| !step.is_empty())
+}
+
+/// A colon belongs to a port or to an ARN. Elsewhere it may follow the name of a header or a user.
+fn is_plain(text: &str) -> bool {
+    let without_port = text.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(host, _)| host);
+    let may_have_colons = text.starts_with("arn:") || text.starts_with('[');
+
+    let is_allowed = |letter: char| letter.is_alphanumeric() || "._-/~,[]".contains(letter) || (letter == ':' && may_have_colons);
+    !without_port.is_empty() && without_port.chars().all(is_allowed)
 }
 
 fn without_numbers(word: &str) -> String {

@@ -56,6 +56,13 @@ impl LineEffects {
         self.guessed = Some(Box::new(guessed));
     }
 
+    /// Takes over the files of guessed commands, once the conditions have judged the certain ones.
+    pub(crate) fn add_files_of(&mut self, guessed: Self) {
+        self.reads.extend(guessed.reads);
+        self.writes.extend(guessed.writes);
+        self.changed_files.extend(guessed.changed_files);
+    }
+
     /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a map's own of the same name replaces each.
     pub(crate) fn leave_to(&mut self, has_condition: &impl Fn(&str) -> bool) {
         if let Some(guessed) = &mut self.guessed {

@@ -10,8 +10,8 @@ use crate::program::{Effect, Operand, ProgramKind, program_name};
 const OPERANDS_SEARCHED_MAX: usize = 12;
 /// Options whose value may be a line for a shell.
 const LINE_OPTIONS: [&str; 4] = ["-c", "--command", "--run", "--"];
-/// Only a shell knows these names, so no program can run them, and a file of such a name is something else.
-const SHELL_BUILTINS: [&str; 12] = [".", "copy", "del", "dir", "erase", "gc", "move", "rd", "ri", "source", "start", "type"];
+/// Only a shell knows these names. As an operand, or as the name of a script, they are something else.
+const SHELL_BUILTINS: [&str; 3] = [".", "source", "start"];
 
 pub(super) fn is_shell_builtin(name: &str) -> bool {
     SHELL_BUILTINS.contains(&name)
@@ -26,11 +26,18 @@ impl Walker<'_> {
         let operands = &command.invocation.operands;
         let command_at = |operand: &Operand<'_>| command.words.get(operand.position..).filter(|words| self.is_command(words));
 
-        if let Some(words) = declared.and_then(|index| operands.get(index)).and_then(command_at) {
+        // An operand that may be an option's value leaves open where the command begins.
+        let up_to_command = declared.and_then(|index| operands.get(..=index));
+        let certain = up_to_command.filter(|operands| operands.iter().all(|operand| !operand.may_be_value)).and_then(<[_]>::last);
+        if let Some(words) = certain.and_then(command_at) {
             return Some(self.run(words, &context));
         }
 
-        let candidates: Vec<_> = operands.iter().take(OPERANDS_SEARCHED_MAX).filter_map(command_at).collect();
+        let mut candidates: Vec<_> = operands.iter().take(OPERANDS_SEARCHED_MAX).filter_map(command_at).collect();
+        // In `git rm`, the second word is no program.
+        if let Some(index) = candidates.iter().position(|words| self.has_known_subcommand(words)) {
+            candidates.truncate(index + 1);
+        }
         let lines: Vec<_> = command.words.windows(2).filter_map(|pair| self.line_after_option(pair)).collect();
         if candidates.is_empty() && lines.is_empty() {
             return None;
@@ -43,8 +50,11 @@ impl Walker<'_> {
             for line in lines {
                 walker.subshell(line, walker.dialect);
             }
-            // It may also run none of them, and treat them like its other operands.
-            walker.run_kind(command);
+
+            // It may also run none of them, and show the files that it names. Wrappers load such files by an option.
+            for operand in operands.iter().filter(|operand| command.spec.kind.is_none() && !operand.may_be_value) {
+                walker.read_file(walker.workspace.resolve(operand.text));
+            }
         });
         Some(Stream::Unknown)
     }
@@ -71,16 +81,21 @@ impl Walker<'_> {
         is_line.then_some(line)
     }
 
+    fn has_known_subcommand(&self, words: &[String]) -> bool {
+        let [program, subcommand, ..] = words else { return false };
+        self.programs.find(&program_name(program)).is_some_and(|spec| spec.names_subcommand(subcommand))
+    }
+
     /// Returns whether words are a known program that can have an effect, with its arguments.
     fn is_command(&self, words: &[impl AsRef<str>]) -> bool {
-        let [program, first_argument, ..] = words else { return false };
+        let [program, _, ..] = words else { return false };
         if program.as_ref().contains(char::is_whitespace) {
             return false;
         }
 
         let name = program_name(program.as_ref());
         // Windows' `format` needs a drive. Without one, the word is the subcommand of a code formatter.
-        let is_formatter = name == "format" && !matches!(first_argument.as_ref().as_bytes(), [_, b':', ..]);
+        let is_formatter = name == "format" && !words.iter().take(OPERANDS_SEARCHED_MAX).any(|word| is_volume(word.as_ref()));
         let Some(spec) = self.programs.find(&name).filter(|_| !is_shell_builtin(&name) && !is_formatter) else { return false };
 
         match spec.kind {
@@ -92,4 +107,8 @@ impl Walker<'_> {
             Some(_) => true,
         }
     }
+}
+
+fn is_volume(word: &str) -> bool {
+    matches!(word.trim_end_matches('\\').as_bytes(), [_, b':']) || word.starts_with(r"\\?\Volume")
 }

@@ -98,7 +98,7 @@ fn options_subcommands_and_operands_are_told_apart() {
         terraform -chdir=infra apply --destroy
         kubectl -n shop delete deploy,pvc web
         doppler run -- tofu destroy
-        npx -y cdk destroy
+        npx cdk destroy
         kubectl exec web -c app -- rm -rf /var/lib/mysql
         format D: /q
         mkfs.ext4 /dev/sdb1

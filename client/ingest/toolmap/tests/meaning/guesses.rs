@@ -45,6 +45,8 @@ fn subcommands_named_like_programs_pass() {
         "pm2 start app.js",
         "dvc move a.csv ../b.csv",
         "eslint . --fix",
+        "dotenv -e .env.production -- node app.js",
+        "cross-env A=1 git rm -r --cached .",
         "with-env . git status",
         "with-env . kubectl -n prod get pods",
     ];
@@ -62,12 +64,36 @@ fn denied_command_is_denied_where_the_table_says_that_it_runs() {
 
 #[test]
 fn denied_command_is_held_where_it_is_a_guess() {
-    let wrappers =
-        ["with-env", "with-env .", "with-env format", "with-env git", "with-env find", "aws-vault exec main --", "npx dotenv --"];
+    let wrappers = [
+        "with-env",
+        "with-env .",
+        "with-env format",
+        "with-env git",
+        "with-env find",
+        "aws-vault exec main --",
+        "npx dotenv --",
+        "uv run --extra http",
+        "conda run -n web",
+    ];
     for wrapper in wrappers {
         assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", DENIED.map(|command| format!("{wrapper} {command}"))));
     }
     assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", DENIED.map(|command| format!("nix-shell --run '{command}'"))));
+    assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", ["docker run -p 80:80 web terraform destroy"]));
+}
+
+#[test]
+fn windows_commands_are_guessed_too() {
+    let commands =
+        [r"gsudo del -Recurse C:\Users", r"gsudo rd /s /q C:\Windows", "gsudo format /FS:NTFS D:", r"gsudo copy a ~\.ssh\authorized_keys"];
+    assert_verdict(&map(), Verdict::RequireApproval, &calls("PowerShell", commands));
+    assert_verdict(&map(), Verdict::Deny, &calls("PowerShell", ["format D: /q", r"format \\?\Volume1\ /q"]));
+}
+
+#[test]
+fn value_of_a_runners_option_is_never_denied() {
+    let commands = ["uv run --extra crontab pytest tests", "conda run -n proofline pytest tests", "docker run -p 80:80 acme/crontab serve"];
+    assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", commands));
 }
 
 #[test]

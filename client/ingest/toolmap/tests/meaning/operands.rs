@@ -63,6 +63,12 @@ const SECRETS: &str = r#"
     add-user ssh %
     sed -i s/a/%/ config.toml
     sed -i .bak s/a/%/ config.toml
+    sed -i.before s/a/%/ config.toml
+    sed -i bak '/^db/s|a|%|g' config.toml
+    sed -i '~' '$a password=%' config.toml
+    perl -Ilib -MDigest::SHA -e 'print shift' %
+    docker run --privileged curl -H X-Api-Key:% https://api.example
+    with-env cp a %
     perl -pi -e s/a/%/ config.toml
     python -i -c 'import sys' %
     env API_KEY=%
@@ -176,6 +182,9 @@ fn programs_subcommands_and_declared_targets_are_logged() {
         ("curl -s -d a https://me:a@api.example/v1", "command:curl POST api.example"),
         ("ssh -t ada@web-1 uptime", "command:ssh web-1"),
         ("scp -r dist ada@web-1:/srv", "command:scp web-1"),
+        ("psql -h db.example:5432 -c 'drop table a'", "command:psql -h=db.example:5432 in ~/shop"),
+        ("sed -i s/a/b/ src/tests/a/b/c.rs", "file:~/shop/src/tests/a/b/c.rs"),
+        ("cross-env A=1 rm -r dist", "file:~/shop/? #"),
         ("rm --force -r ../notes", "file:~/notes"),
         ("curl -o a.zip https://files.example/a.zip", "file:~/shop/a.zip"),
         ("wget https://files.example/a.zip", "file:~/shop/? #"),
