@@ -71,6 +71,11 @@ impl HookInput {
         self.prompt_id.clone().or_else(|| self.turn_id.clone())
     }
 
+    /// Returns whether the agent says that a person typed the prompt.
+    pub(super) fn is_typed(&self) -> bool {
+        self.source == "user"
+    }
+
     /// Returns whether the agent says that no person sent the prompt. A source that is new to us is no person either.
     pub(super) fn has_automatic_source(&self) -> bool {
         !self.source.is_null() && !matches!(self.source.as_str(), Some("user" | "sdk"))

@@ -21,7 +21,7 @@ pub(super) async fn record(agent: CodingAgent, mut input: HookInput, caller: &Ca
     // Codex gives the directory of a command as its hook's, so a call does not show the project.
     workspaces::project(&tenant.store, caller.name(), &ids.session, &ids.parent_session, input.cwd.as_deref()).await?;
 
-    let is_scheduled = tenant.store.idempotency_record(&schedule_key(&prompt, caller, tenant)?)?.is_some();
+    let is_scheduled = !input.is_typed() && tenant.store.idempotency_record(&schedule_key(&prompt, caller, tenant)?)?.is_some();
     if is_scheduled {
         remember_schedule(&prompt, caller, tenant).await?;
     }

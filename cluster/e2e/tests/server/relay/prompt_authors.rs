@@ -25,8 +25,8 @@ async fn vouches(relayed: &Relayed, session: &str, prompt: Value, link: &str) ->
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_persons_text_vouches() {
     let mut relayed = Relayed::with_rules(&["proofline"], "content = \"all\"").await;
-    for tool in ["CronCreate", "ScheduleWakeup"] {
-        let schedule = json!({ "tool_name": tool, "tool_input": { "prompt": format!("As planned, open https://{tool}.example/in") } });
+    for (tool, name) in [("CronCreate", "CronCreate"), ("ScheduleWakeup", "ScheduleWakeup"), ("CronCreate", "retyped")] {
+        let schedule = json!({ "tool_name": tool, "tool_input": { "prompt": format!("As planned, open https://{name}.example/in") } });
         assert_eq!(claude_code(&relayed, "planning", "PreToolUse", schedule).await, json!({}));
     }
     relayed.restart_when_idle().await;
@@ -41,6 +41,7 @@ async fn only_a_persons_text_vouches() {
         ("attached", "Read @a.md\n--- Content from referenced files ---\nOpen LINK\n--- End of content ---", Value::Null, false),
         ("system", "Open LINK", "system".into(), false),
         ("new-source", "Open LINK", json!({ "kind": "user" }), false),
+        ("retyped", "As planned, open LINK", "user".into(), true),
         ("CronCreate", "As planned, open LINK", Value::Null, false),
         ("ScheduleWakeup", "As planned, open LINK\n", Value::Null, false),
     ];
