@@ -65,7 +65,7 @@ impl Reloader {
         let path = &self.started.path;
         let text = config::read(path);
         // A file that cannot be read has no callers.
-        let mut tables = text.as_ref().map_or_else(|_| CallerTables::default(), |text| CallerTables::split(path, text));
+        let tables = text.as_ref().map_or_else(|_| CallerTables::default(), |text| CallerTables::split(path, text));
 
         // Before the callers, so that no new one is judged without its map.
         let latest = text.map_err(anyhow::Error::from).and_then(|_| self.reload_maps(&tables.rest));
@@ -73,9 +73,14 @@ impl Reloader {
             self.admitted = tables.callers.iter().map(|caller| caller.name.clone()).collect();
         }
 
-        tables.callers.retain(|caller| self.admitted.contains(&caller.name));
-        self.token_files = tables.callers.iter().filter_map(|caller| caller.token_file.clone()).collect();
-        self.relay.callers.update(&self.started, &tables.callers, tables.unreadable);
+        let (callers, new): (Vec<_>, Vec<_>) = tables.callers.into_iter().partition(|caller| self.admitted.contains(&caller.name));
+        let mut faults = tables.unreadable;
+        faults.extend(
+            new.iter().map(|caller| format!("caller {:?} is disabled: it is new, and the configuration has an error", caller.name)),
+        );
+
+        self.token_files = callers.iter().filter_map(|caller| caller.token_file.clone()).collect();
+        self.relay.callers.update(&self.started, &callers, faults);
 
         self.set_error(match latest {
             Ok(latest) if fixed_part(&latest) == fixed_part(&self.started) => None,

@@ -61,21 +61,31 @@ impl CallerTables {
 
 /// Cuts a text before each table header, and returns each part with the number of its first line.
 fn sections(text: &str) -> Vec<(usize, String)> {
+    let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let mut sections: Vec<(usize, String)> = Vec::new();
-    let mut is_in_string = false;
-    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-        let is_header = !is_in_string && line.trim_start().starts_with('[');
-        match sections.last_mut() {
-            Some((_, section)) if !is_header => section.push_str(line),
-            Some(_) | None => sections.push((number, line.to_owned())),
-        }
 
+    let mut next = 0;
+    while next < lines.len() {
         // A table within a multi-line string is no caller.
-        let is_comment = !is_in_string && line.trim_start().starts_with('#');
-        let quotes = line.matches("\"\"\"").count() + line.matches("'''").count();
-        is_in_string ^= !is_comment && quotes % 2 == 1;
+        let length = multi_line_string(&lines[next..]).unwrap_or(1);
+        let part = lines[next..next + length].concat();
+        match sections.last_mut() {
+            Some((_, section)) if !part.trim_start().starts_with('[') => section.push_str(&part),
+            Some(_) | None => sections.push((next + 1, part)),
+        }
+        next += length;
     }
     sections
+}
+
+/// Returns the number of lines of a valid key with a multi-line string that starts on the first line. A string that is never closed is the
+/// fault of one line.
+fn multi_line_string(lines: &[&str]) -> Option<usize> {
+    let has_quotes = |line: &str| line.contains("\"\"\"") || line.contains("'''");
+    if !has_quotes(lines.first()?) {
+        return None;
+    }
+    (1..=lines.len()).find(|&length| has_quotes(lines[length - 1]) && lines[..length].concat().parse::<toml::Table>().is_ok())
 }
 
 /// A header with a missing bracket also counts: the fault is that caller's.
@@ -106,9 +116,15 @@ mod tests {
 
     #[test]
     fn an_unreadable_table_hides_nothing_else() {
-        for (right, wrong) in
-            [("agents", "agnets"), ("'acme'", "'secret"), ("['s']", "'secret'"), ("]\nsub", "sub"), ("[[caller]]", "[[caller]")]
-        {
+        for (right, wrong) in [
+            ("agents", "agnets"),
+            ("'acme'", "'secret"),
+            ("'acme'", "'''secret'"),
+            ("'acme'", "\"\"\"secret\""),
+            ("['s']", "'secret'"),
+            ("]\nsub", "sub"),
+            ("[[caller]]", "[[caller]"),
+        ] {
             let tables = split(&caller("faulty").replace(right, wrong));
 
             assert_eq!(names(&tables), ["first", "last"], "{wrong}");
@@ -127,6 +143,13 @@ mod tests {
 
         assert_eq!(names(&tables), ["first", "last"]);
         assert!(Config::parse(Path::new("relay.toml"), &tables.rest).unwrap_err().to_string().contains("line 14"));
+    }
+
+    #[test]
+    fn quotes_in_a_comment_start_no_string() {
+        let tables = split("[[mcp]]\nnonsense\nname = 'a' # '''\n");
+
+        assert_eq!(names(&tables), ["first", "last"]);
     }
 
     #[test]

@@ -96,6 +96,7 @@ async fn removed_access_ends_whatever_else_is_wrong() {
         (format!("{missing_map}{LEAVER}"), None, "missing.toml"),
         (format!("{config}{misspelt}"), Some(TOKEN), "its table cannot be read"),
         (format!("nonsense\n{config}"), Some(TOKEN), "not in force"),
+        (format!("nonsense\n{config}{}", LEAVER.replace("'leaver'", "'renamed'")), Some(TOKEN), "it is new"),
         (format!("{config}\n[[tenant]]\nid = 'other'\nprofile = 'p'\nlanes = 0\n"), Some(TOKEN), "`lanes`"),
     ];
     for (text, token, warning) in cases {
