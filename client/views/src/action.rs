@@ -45,9 +45,9 @@ impl Action<'_> {
         }
     }
 
-    /// Returns whether the agent reported success although the ledger did not allow the action.
+    /// Returns whether the agent reported that the action ran although the ledger did not allow it.
     pub fn ran_despite_block(&self) -> bool {
-        is_blocked(self.entry) && self.outcome.as_ref().is_some_and(|outcome| outcome.report.status() == v1::OutcomeStatus::Succeeded)
+        is_blocked(self.entry) && self.outcome.as_ref().is_some_and(|outcome| has_run(outcome.report))
     }
 
     /// Returns whether it is an allowed intent without an outcome.
