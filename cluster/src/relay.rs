@@ -6,12 +6,15 @@ use std::{
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    clock,
+    v1::{self, command::Action},
+};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
@@ -51,11 +54,22 @@ pub struct RelaySettings<'a> {
     pub prefers_default_address: bool,
     /// Additional lines for its tenant's configuration.
     pub lines: &'a str,
+    /// The quota of its collector. 0 is the ledger's default.
+    pub events_per_hour: u64,
+    /// The quota for its content. 0 is the ledger's default.
+    pub payload_bytes_per_hour: u64,
 }
 
 impl Default for RelaySettings<'_> {
     fn default() -> Self {
-        Self { name: RELAY, vantage: v1::Vantage::SelfReported, prefers_default_address: false, lines: "" }
+        Self {
+            name: RELAY,
+            vantage: v1::Vantage::SelfReported,
+            prefers_default_address: false,
+            lines: "",
+            events_per_hour: 0,
+            payload_bytes_per_hour: 0,
+        }
     }
 }
 
@@ -111,7 +125,7 @@ impl PlannedRelay {
     /// # Errors
     /// When a file cannot be written, or the cluster does not take the registration.
     pub async fn add(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines } = settings;
+        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines, events_per_hour, payload_bytes_per_hour } = settings;
         let directory = plan.root.join(name);
         fs::create_dir_all(&directory)?;
         let profile = plan.add_client(name)?;
@@ -127,11 +141,13 @@ impl PlannedRelay {
             tenant_id: TENANT.to_owned(),
             agents: vec!["*".to_owned()],
             vantages: vec![vantage.into()],
+            events_per_hour,
+            payload_bytes_per_hour,
             no_history: client.active_rules("", 0).await?.is_some_and(|rules| rules.apply_version >= 3),
             ..Default::default()
         };
         let alice = Signatory { operator_id: "alice".to_owned(), key: read_key(&plan.operator_key("alice"))? };
-        let expires = SystemTime::now() + Duration::from_secs(60);
+        let expires = clock::now() + Duration::from_secs(60);
         let role = v1::RoleGrant { spiffe_id: spiffe(name), role: v1::Role::Collector.into(), tenant_id: TENANT.to_owned() };
         let by = std::slice::from_ref(&alice);
         client.submit(sign_command(ORIGIN, Action::RegisterCollector(registration), expires, by)?).await?;

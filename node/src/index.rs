@@ -20,7 +20,7 @@ use tokio::{
         broadcast::{self, error::TryRecvError},
         mpsc, watch,
     },
-    time::{Instant, MissedTickBehavior},
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -38,6 +38,7 @@ use crate::{
         published::LatestCheckpoint,
         replica::{Progress, StateAt},
     },
+    schedule::{Round, Schedule},
     storage::state::{StateStore, StoreError},
 };
 
@@ -168,8 +169,8 @@ pub struct Indexer {
     pub confirmed: watch::Sender<ConfirmedCommitment>,
     /// Signals that queries by key now cover more entries.
     pub index_updates: watch::Sender<()>,
-    /// How often a commitment is proposed while entries with keys arrive.
-    pub interval: Duration,
+    /// When a commitment is proposed while entries with keys arrive.
+    pub schedule: Schedule,
     /// The node's metrics.
     pub metrics: Arc<Metrics>,
     /// Receives the failure when a commitment is false.
@@ -187,8 +188,7 @@ impl Indexer {
     }
 
     async fn work(mut self, shutdown: CancellationToken) -> Result<(), IndexerError> {
-        let mut ticks = tokio::time::interval(self.interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut round: Option<Round> = None;
         let mut states = KnownStates::default();
         let mut work = IndexWorker::open(&self.state, &self.keys, *self.progress.borrow())?;
         states.push(head(&self.state)?);
@@ -200,6 +200,9 @@ impl Indexer {
             if shutdown.is_cancelled() {
                 return Ok(());
             }
+
+            // A round includes the step that follows its tick.
+            drop(round.take());
             let news = async |progress: &mut watch::Receiver<Progress>| {
                 progress
                     .wait_for(|now| (now.committed, now.taken, now.is_ending) != (seen.committed, seen.taken, seen.is_ending))
@@ -208,7 +211,10 @@ impl Indexer {
             };
             let woken = tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
-                _ = ticks.tick() => IndexerWakeup::Tick,
+                due = self.schedule.next() => {
+                    round = Some(due);
+                    IndexerWakeup::Tick
+                }
                 () = tokio::time::sleep(URGENT_RETRY_INTERVAL), if is_urgent(&seen) => IndexerWakeup::Tick,
                 Some(question) = self.check_requests.recv() => IndexerWakeup::Asked(question),
                 changed = news(&mut self.progress) => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },

@@ -20,6 +20,7 @@ pub mod net;
 pub mod outlets;
 pub mod payloads;
 pub mod raft;
+pub mod schedule;
 pub mod server;
 pub mod storage;
 pub mod succession;

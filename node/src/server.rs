@@ -7,25 +7,27 @@ mod init;
 mod join;
 mod node_tls;
 mod parts;
+mod publishing;
 mod watchdog;
 
 use std::sync::Arc;
 
 use proofline_proto::v1::Predecessor;
-use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+use tokio::{net::TcpListener, runtime::Runtime, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::init::{InitMode, initialise};
-use self::node_tls::NodeTls;
 use self::{
     init::{SIGNED_TREE, bootstrap_cluster, identity},
-    parts::{cosigner, indexing, publishing},
+    node_tls::NodeTls,
+    parts::{cosigner, indexing, publisher},
+    publishing::{Driver, Publishing, Schedules},
 };
 pub use crate::error::NodeError;
 use crate::{
     api::listeners,
     checkpoint::pending::PendingCheckpoints,
-    checkpoint::{divergence_record, gossip, witnesses::Witnesses},
+    checkpoint::{divergence_record, gossip, publisher::Publisher, witnesses::Witnesses},
     config::Config,
     context::{ApplyWaiters, ForwardLimiter, LogServers, NodeContext, QueryLimiter, RecentReaderCache},
     failure::{self, FailureReporter, FailureWatch},
@@ -48,6 +50,7 @@ use crate::{
         replica::{ApplyFeed, Raft, StateMachine, compact_log, raft_config, recover},
         transport::{GatedNetwork, PeerNetwork},
     },
+    schedule::Schedule,
     storage::{
         data_dir::{DataDir, DataDirError},
         directories::DirectoryIds,
@@ -68,11 +71,49 @@ use crate::{
 /// # Errors
 /// [`NodeError`]: why it did not start, or why it ended.
 pub async fn run(config: Config, commit: &'static str, shutdown: CancellationToken) -> Result<(), NodeError> {
+    let Some(Prepared { node, sockets, secure, failed }) = prepare(config, commit, Publishing::Periodic, &shutdown).await? else {
+        return Ok(());
+    };
+    node.serve(sockets, secure, failed, shutdown).await
+}
+
+/// Serves within the process of a test, and publishes only in the rounds of `publishing`. On `stop` it drops every task, without waiting
+/// for clients. On return the databases are closed.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_in_test(config: Config, runtime: Runtime, publishing: Schedule, stop: &CancellationToken) -> Result<(), NodeError> {
+    let prepared = runtime.block_on(prepare(config, "", Publishing::OnRequest(publishing), stop))?;
+    let Some(Prepared { mut node, sockets, secure, failed }) = prepared else { return Ok(()) };
+    let threads = std::mem::take(&mut node.threads);
+
+    let ended = runtime.block_on(stop.run_until_cancelled(node.serve(sockets, secure, failed, CancellationToken::new())));
+
+    drop(runtime);
+    threads.into_iter().for_each(|thread| drop(thread.join()));
+    ended.unwrap_or(Ok(()))
+}
+
+/// A node that is ready to serve.
+struct Prepared {
+    node: Node,
+    sockets: Sockets,
+    secure: NodeTls,
+    failed: FailureWatch,
+}
+
+/// Returns `None` if the node is shut down while it waits for the log's key.
+async fn prepare(
+    config: Config,
+    commit: &'static str,
+    publishing: Publishing,
+    shutdown: &CancellationToken,
+) -> Result<Option<Prepared>, NodeError> {
     if !DataDir::is_initialised(&config.data_dir)? {
         return Err(NodeError::NotInitialised(config.data_dir.display().to_string()));
     }
     let secure = NodeTls::of(&config.security)?;
-    let Some(log_keys) = join::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
+    let Some(log_keys) = join::log_key(&config, &secure, shutdown).await? else { return Ok(None) };
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
     // Before this node listens: nodes that start together must not wait for each other's responses.
@@ -81,8 +122,9 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     let (failures, failed) = failure::channel();
     let storage = Storage::open(&config, failures.clone()).await?.unless_superseded(&config, &secure, losses).await?;
     let running = storage.start_raft(&config, &secure).await?;
-    let given = StartupInputs { log_keys, commit, metrics, witnesses };
-    Node::assemble(config, given, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
+    let given = StartupInputs { log_keys, commit, metrics, witnesses, publishing };
+    let node = Node::assemble(config, given, running, &secure, failures);
+    Ok(Some(Prepared { node, sockets, secure, failed }))
 }
 
 /// The node's open storage.
@@ -214,6 +256,7 @@ struct StartupInputs {
     commit: &'static str,
     metrics: Arc<Metrics>,
     witnesses: Witnesses,
+    publishing: Publishing,
 }
 
 /// A fully assembled node.
@@ -225,6 +268,8 @@ struct Node {
     outbox: inbox::InboxReceiver,
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
     indexer: Indexer,
+    publisher: Publisher,
+    driver: Option<Driver>,
     tallying: TallyHandle,
     standing: LeadershipChannels,
     published: watch::Sender<Option<LatestCheckpoint>>,
@@ -235,7 +280,7 @@ struct Node {
 impl Node {
     fn assemble(
         config: Config,
-        StartupInputs { log_keys, commit, metrics, witnesses }: StartupInputs,
+        StartupInputs { log_keys, commit, metrics, witnesses, publishing }: StartupInputs,
         running: RunningRaft,
         secure: &NodeTls,
         failures: FailureReporter,
@@ -294,13 +339,47 @@ impl Node {
             last_backup: LastBackup::open(&config.data_dir),
             failures: failures.clone(),
         };
-        let indexer = indexing(&context, config.commitment_interval, applies, questions, confirming, answering);
+
+        let Schedules { checkpoints, commitments, driver } = publishing.schedules(&config);
+        let indexer = indexing(&context, commitments, applies, questions, confirming, answering);
+        let publisher = publisher(&context, checkpoints);
+
         let (cosigning, standing) = (Box::pin(cosigning), LeadershipChannels { leadership, reading, rounds, silence });
-        Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads }
+        Self {
+            config,
+            context,
+            raft_leads,
+            log,
+            outbox,
+            cosigning,
+            indexer,
+            publisher,
+            driver,
+            tallying,
+            standing,
+            published,
+            failures,
+            threads,
+        }
     }
 
     async fn serve(self, sockets: Sockets, secure: NodeTls, failed: FailureWatch, shutdown: CancellationToken) -> Result<(), NodeError> {
-        let Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads } = self;
+        let Self {
+            config,
+            context,
+            raft_leads,
+            log,
+            outbox,
+            cosigning,
+            indexer,
+            publisher,
+            driver,
+            tallying,
+            standing,
+            published,
+            failures,
+            threads,
+        } = self;
         let (clients, core) = (CancellationToken::new(), CancellationToken::new());
         let tasks = TaskTracker::new();
         tasks.spawn(cosigning);
@@ -308,7 +387,10 @@ impl Node {
         let gates = ProposalGates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
         let proposing = tasks.spawn(proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
         tasks.spawn(indexer.run(core.clone()));
-        tasks.spawn(publishing(&context).run(core.clone()));
+        tasks.spawn(publisher.run(core.clone()));
+        if let Some(driver) = driver {
+            tasks.spawn(core.clone().run_until_cancelled_owned(driver.run(context.clone())));
+        }
         tasks.spawn(OutletDispatcher::of(&config, &context).run(core.clone()));
         tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
         tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));

@@ -16,7 +16,7 @@ pub(crate) struct ClockInstant {
 
 impl ClockInstant {
     pub(crate) fn now() -> Self {
-        Self { monotonic: Instant::now(), wall_ns: unix_ns().into() }
+        Self { monotonic: Instant::now(), wall_ns: i128::try_from(clock::system_since_epoch().as_nanos()).unwrap_or(i128::MAX) }
     }
 
     /// Returns whether the wall clock was stepped between this instant and `later`, by more than the maximum skew.

@@ -1,11 +1,68 @@
-//! The system's wall clock, in the units of the API. The ledger and the verifier never read it.
+//! The wall clock, in the units of the API. The ledger and the verifier never read it.
+//!
+//! It is the system's, except on a thread that has entered a test clock.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    cell::RefCell,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
-/// Returns the time since the Unix epoch. Linux refuses to set its clock before that.
+thread_local! {
+    static TEST_CLOCK: RefCell<Option<TestClock>> = const { RefCell::new(None) };
+}
+
+/// A clock that runs with the system's, and that a test can move ahead. Clones share the time.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct TestClock {
+    skipped: Arc<Mutex<Duration>>,
+}
+
+impl TestClock {
+    /// Makes this the clock of the calling thread.
+    pub fn enter(&self) {
+        TEST_CLOCK.set(Some(self.clone()));
+    }
+
+    /// Moves the clock ahead.
+    pub fn advance(&self, by: Duration) {
+        *self.skipped.lock().unwrap_or_else(PoisonError::into_inner) += by;
+    }
+}
+
+/// Returns how far a test has moved this thread's clock ahead: zero in a program.
+#[doc(hidden)]
+#[must_use]
+pub fn skipped() -> Duration {
+    let of = |clock: &TestClock| *clock.skipped.lock().unwrap_or_else(PoisonError::into_inner);
+    TEST_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, of))
+}
+
+/// Returns a function that gives the thread that calls it the clock of this one.
+#[doc(hidden)]
+pub fn inheritance() -> impl Fn() + Send + Sync + 'static {
+    let clock = TEST_CLOCK.with_borrow(Clone::clone);
+    move || TEST_CLOCK.set(clock.clone())
+}
+
+/// Returns the time since the Unix epoch by the system's clock, whatever a test does. Linux refuses to set its clock before the epoch.
+#[doc(hidden)]
+#[must_use]
+pub fn system_since_epoch() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO)
+}
+
+/// Returns the time since the Unix epoch.
 #[must_use]
 pub fn since_epoch() -> Duration {
-    UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO)
+    system_since_epoch() + skipped()
+}
+
+/// Returns the current time.
+#[must_use]
+pub fn now() -> SystemTime {
+    UNIX_EPOCH + since_epoch()
 }
 
 /// Returns the current time in nanoseconds since the Unix epoch.

@@ -10,6 +10,6 @@ pub(crate) fn open(global: &GlobalOptions) -> Result<Connection> {
     let profile = global.profile.clone().or_else(identity::profile);
     let profile =
         profile.ok_or(UsageError("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline access join`"))?;
-    let warn = |line: &str| anstream::eprintln!("{line}");
+    let warn = |line: &str| errln!("{line}");
     Connection::new(ConnectionOptions { profile, held: global.held.clone(), node: global.node.clone(), timeout: global.timeout, warn })
 }

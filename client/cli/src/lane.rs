@@ -79,7 +79,7 @@ impl LaneArguments {
 pub(crate) fn warn_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {
-        anstream::eprintln!(
+        errln!(
             "{lost} events of earlier runs were lost with the nodes (`proofline cluster logs list`). Send their input again, unless this run had it: only what is missing is appended"
         );
     }

@@ -1,6 +1,10 @@
 //! The command line for collectors, auditors, responders and operators. `main.rs` is all that the program adds.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
+// First, because the other modules use its macros.
+#[macro_use]
+mod output;
+
 mod arguments;
 mod command;
 mod connection;
@@ -11,7 +15,6 @@ mod identity;
 mod input;
 mod lane;
 mod otlp;
-mod output;
 mod payload_record;
 mod progress;
 mod prompt;
@@ -20,10 +23,12 @@ mod usage;
 use std::{io, process::ExitCode};
 
 use clap::CommandFactory as _;
+use proofline_proto::clock;
 use proofline_verifier::escape;
 use proofline_views::error::in_one_line;
 use tracing_subscriber::EnvFilter;
 
+pub use self::output::streams::Captured;
 use self::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Runs the command line of this process. `version` is what `--version` prints.
@@ -35,24 +40,36 @@ pub fn main(version: &'static str) -> ExitCode {
     };
     let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
+    run_and_report(arguments).into()
+}
+
+/// Runs a command line on this thread, for tests. Help, progress bars and the receipts of appended events are printed as usual.
+#[must_use]
+pub fn capture(line: &[&str]) -> Captured {
+    output::streams::capture(|| Arguments::from_line(Arguments::command(), line).map_or_else(usage::report, run_and_report).number())
+}
+
+fn run_and_report(arguments: Arguments) -> Exit {
     let format = arguments.global.output;
     match run(arguments) {
-        Ok(exit) => exit.into(),
-        Err(error) if is_closed_pipe(&error) => Exit::Done.into(),
+        Ok(exit) => exit,
+        Err(error) if is_closed_pipe(&error) => Exit::Done,
         Err(error) => {
             report(&error);
             if format == OutputFormat::Json {
                 // A failure to print cannot be reported anywhere.
                 let _ = output::print_error(exit::code(&error), &in_one_line(&error), exit::hint(&error));
             }
-            Exit::of(&error).into()
+            Exit::of(&error)
         }
     }
 }
 
 fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     // The console runs commands on the workers, so they need the stack that the main thread has.
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_stack_size(8 << 20).build()?;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.enable_all().thread_stack_size(8 << 20).on_thread_start(clock::inheritance()).build()?;
+
     let format = arguments.global.output;
     let answer = runtime.block_on(command::run(arguments))?;
     answer.print(format)?;
@@ -69,9 +86,9 @@ fn is_closed_pipe(error: &anyhow::Error) -> bool {
 
 /// Prints the error in one line, and its hint in a second.
 fn report(error: &anyhow::Error) {
-    anstream::eprintln!("\u{1b}[1;31merror:\u{1b}[0m {}", escape(&in_one_line(error)));
+    errln!("\u{1b}[1;31merror:\u{1b}[0m {}", escape(&in_one_line(error)));
     if let Some(hint) = exit::hint(error) {
-        anstream::eprintln!("\u{1b}[1mhint:\u{1b}[0m {hint}");
+        errln!("\u{1b}[1mhint:\u{1b}[0m {hint}");
     }
 }
 

@@ -1,10 +1,13 @@
 //! Standard output: tables for people, versioned JSON for scripts. Both are safe for terminals.
 
+#[macro_use]
+pub(crate) mod streams;
+
 mod entry_table;
 mod lines;
 mod transcript;
 
-use std::io::{self, Write as _};
+use std::io;
 
 use comfy_table::{ContentArrangement, Table, presets};
 use proofline_verifier::{escape, escape_json};
@@ -14,6 +17,7 @@ use serde_json::Value;
 pub(crate) use self::{
     entry_table::{EntryRow, entry_table},
     lines::lines,
+    streams::print_text,
     transcript::{Length, content_block, text_block, transcript},
 };
 use crate::{arguments::OutputFormat, exit::Exit};
@@ -78,21 +82,11 @@ impl CommandOutput {
                 // An empty list says so on standard error, so that a script that counts lines counts none.
                 let is_empty_list = self.text.is_empty() && self.document.is_some() && self.failure.is_none();
                 let notes = is_empty_list.then_some("nothing to list").into_iter().chain(Some(&*self.note).filter(|note| !note.is_empty()));
-                notes.for_each(|line| anstream::eprintln!("{line}"));
+                notes.for_each(|line| errln!("{line}"));
                 Ok(())
             }
         }
     }
-}
-
-/// Prints lines that hold nothing unescaped.
-pub(crate) fn print_text(text: &str) -> io::Result<()> {
-    let mut output = anstream::stdout().lock();
-    output.write_all(text.as_bytes())?;
-    if !text.is_empty() && !text.ends_with('\n') {
-        output.write_all(b"\n")?;
-    }
-    output.flush()
 }
 
 /// Returns the first object with the members of the second, which replace those of the same name.

@@ -11,7 +11,7 @@ pub(crate) use proofline_joining::read_key;
 /// Standard input is not a terminal. `instead` names the flag that skips the prompt.
 pub(crate) fn confirm(question: &str, instead: &str) -> Result<bool> {
     ensure!(io::stdin().is_terminal(), "no terminal to ask on: {instead}");
-    anstream::eprint!("{question} [y/N] ");
+    err!("{question} [y/N] ");
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;

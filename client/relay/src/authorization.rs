@@ -33,7 +33,7 @@ pub(crate) use self::idempotency::stored_outcome;
 use self::{idempotency::IdempotencyRecord, provenance::TracedTargets};
 use crate::{
     caller::Caller,
-    clock::now_s,
+    clock::{Deadline, now_s},
     event::{exclude_from_approvals, fingerprint, prepare_intent, request_fingerprint, request_id},
     fault::Fault,
     judged_calls::{CallerRecords, JudgedCall},
@@ -340,7 +340,7 @@ impl Tenant {
 
     fn run(&self, authorization: Authorization, intent: &v1::Event, call: Option<Box<ToolCall>>) -> Box<RunningCall> {
         let session = intent.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
-        Box::new(RunningCall { authorization, deadline: Instant::now() + Duration::from_secs(self.config.outcome_within_s), session, call })
+        Box::new(RunningCall { authorization, deadline: Deadline::after(Duration::from_secs(self.config.outcome_within_s)), session, call })
     }
 
     /// Without the ledger, only tools listed in `when_away` run, and each such call is recorded.

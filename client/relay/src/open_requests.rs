@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
+    clock::Deadline,
     in_flight::InFlight,
     response::{ApiError, AuthorizationResponse},
     tool_call::ToolCall,
@@ -50,7 +51,7 @@ pub(crate) enum RequestState {
 pub(crate) struct RunningCall {
     pub(crate) authorization: Authorization,
     /// After that its outcome is UNKNOWN.
-    pub(crate) deadline: Instant,
+    pub(crate) deadline: Deadline,
     pub(crate) session: String,
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(crate) call: Option<Box<ToolCall>>,

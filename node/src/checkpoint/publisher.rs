@@ -35,11 +35,12 @@ use crate::{
         peer_client::Peers,
         replica::Progress,
     },
+    schedule::Schedule,
     storage::{signed_tree::SignedTree, state::StateStore},
 };
 
 /// Interval between checkpoints while the log grows.
-const PERIOD: Duration = Duration::from_millis(200);
+pub(crate) const PERIOD: Duration = Duration::from_millis(200);
 /// Timeout for a voter's cosignature.
 const COSIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node would delay every checkpoint.
@@ -66,6 +67,8 @@ enum PublishError {
 
 /// The task that publishes checkpoints.
 pub struct Publisher {
+    /// When it looks for new entries.
+    pub schedule: Schedule,
     /// The keys of the logs: every voter holds them.
     pub log_keys: LogKeys,
     /// The replicated state.
@@ -87,16 +90,11 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Publishes every 200 ms if there are new entries, until shutdown.
+    /// Publishes in each round if there are new entries, until shutdown.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        let mut ticks = tokio::time::interval(PERIOD);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut history = CosignHistory::default();
         loop {
-            tokio::select! {
-                () = shutdown.cancelled() => return,
-                _ = ticks.tick() => (),
-            }
+            let Some(_round) = shutdown.run_until_cancelled(self.schedule.next()).await else { return };
             if *self.leadership.borrow_and_update() != Leadership::Here {
                 continue;
             }

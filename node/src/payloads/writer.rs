@@ -13,7 +13,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proofline_proto::{content::PAYLOAD_BATCH_MAX, v1};
+use proofline_proto::{clock, content::PAYLOAD_BATCH_MAX, v1};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch},
     time::{Instant, MissedTickBehavior},
@@ -104,7 +104,11 @@ impl PayloadWriter {
     /// When a thread cannot be spawned.
     pub fn start(self) -> io::Result<JoinHandle<()>> {
         let rewriter = Rewriter::start(Arc::clone(&self.vault), self.failures.clone())?;
-        thread::Builder::new().name("payloads".to_owned()).spawn(move || self.serve(rewriter))
+        let inherit_clock = clock::inheritance();
+        thread::Builder::new().name("payloads".to_owned()).spawn(move || {
+            inherit_clock();
+            self.serve(rewriter);
+        })
     }
 
     fn serve(mut self, rewriter: Rewriter) {

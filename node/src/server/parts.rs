@@ -1,6 +1,6 @@
 //! Builds the node's components from their shared dependencies.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 
@@ -12,6 +12,7 @@ use crate::{
     index::{CommitmentCheckRequest, ConfirmedCommitment, Indexer},
     outlets::OutletDispatcher,
     raft::replica::{ApplyFeed, Progress},
+    schedule::Schedule,
     storage::{signed_tree::SignedTreeFile, state::StateStore},
 };
 
@@ -36,7 +37,7 @@ pub(super) fn cosigner(
 
 pub(super) fn indexing(
     context: &NodeContext,
-    interval: Duration,
+    schedule: Schedule,
     applies: ApplyFeed,
     questions: mpsc::Receiver<CommitmentCheckRequest>,
     confirmed: watch::Sender<ConfirmedCommitment>,
@@ -54,14 +55,15 @@ pub(super) fn indexing(
         check_requests: questions,
         confirmed,
         index_updates: answers,
-        interval,
+        schedule,
         metrics: Arc::clone(&context.metrics),
         failures: context.failures.clone(),
     }
 }
 
-pub(super) fn publishing(context: &NodeContext) -> Publisher {
+pub(super) fn publisher(context: &NodeContext, schedule: Schedule) -> Publisher {
     Publisher {
+        schedule,
         log_keys: context.log_keys.clone(),
         state: context.state.clone(),
         progress: context.progress.clone(),

@@ -25,6 +25,7 @@ use proofline_node::{
         leadership::Leadership,
         replica::Group,
     },
+    schedule::Schedule,
     storage::signed_tree::{SignedTree, SignedTreeFile},
 };
 use proofline_proto::{
@@ -124,7 +125,7 @@ impl Voter {
             check_requests: questions,
             confirmed: confirming,
             index_updates: answering,
-            interval: Duration::from_millis(100),
+            schedule: Schedule::every(Duration::from_millis(100)),
             metrics: Arc::new(Metrics::default()),
             failures: failures.clone(),
         };

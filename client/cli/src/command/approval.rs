@@ -212,7 +212,7 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
         request.read_scope(connection).await?;
     }
     let effect = if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" };
-    anstream::eprint!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
+    err!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
     if verdict == v1::Verdict::Allow {
         views::approval::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
     }

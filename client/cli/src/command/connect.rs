@@ -217,7 +217,7 @@ impl ConnectArguments {
     /// Shows the changes, and returns whether to make them.
     fn approve(&self, changes: &[PlannedChange]) -> Result<bool> {
         if !self.dry_run && !changes.is_empty() {
-            anstream::eprint!("{}", listed(changes));
+            err!("{}", listed(changes));
             let is_approved = self.yes || confirm("Make these changes?", "give --yes to make these changes")?;
             ensure!(is_approved, "nothing was changed");
         }

@@ -330,7 +330,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
         Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
         // The signer may lack the role to read the list, and signing also works offline.
         Err(error) => {
-            anstream::eprintln!("{}", escape(&format!("could not check whether containment {id} belongs to tenant {tenant}: {error}")));
+            errln!("{}", escape(&format!("could not check whether containment {id} belongs to tenant {tenant}: {error}")));
             Ok(())
         }
     }
@@ -371,7 +371,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
                 Err(status) => {
-                    eprintln!("the node stopped answering ({}); continuing from entry {next}", status.message());
+                    errln!("the node stopped answering ({}); continuing from entry {next}", status.message());
                     tokio::time::sleep(RECONNECT_DELAY).await;
                     break;
                 }

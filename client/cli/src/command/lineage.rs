@@ -158,7 +158,7 @@ fn ended(traced: &QueryResult, shown: EntryFormat, given: u64) -> Result<Command
     match shown {
         EntryFormat::Text => print_text(&format!("\n{text}"))?,
         EntryFormat::Json => print_json(&LineageLine::End { summary: Box::new(traced.clone()), shown: given.into() })?,
-        EntryFormat::Ocsf | EntryFormat::Csv => anstream::eprint!("{text}"),
+        EntryFormat::Ocsf | EntryFormat::Csv => err!("{text}"),
     }
     Ok(CommandOutput::printed().with_exit(query_result::exit_of(traced.completeness())))
 }

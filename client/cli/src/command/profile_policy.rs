@@ -76,5 +76,5 @@ pub(super) async fn install_after_recovery(connection: &Connection) {
         ),
         Err(error) => format!("warning: this profile does not trust the new log, and its trust policy stays as it is: {error:#}"),
     };
-    anstream::eprintln!("{}", escape(&said));
+    errln!("{}", escape(&said));
 }

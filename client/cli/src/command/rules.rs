@@ -220,13 +220,13 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
         let too_large = |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
         (RuleSet::parse_under(set.text(), 2).map_err(too_large)?.text().to_owned(), None)
     };
-    anstream::eprint!("{}", warnings(&set));
+    err!("{}", warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {
             let found = simulate::simulate(&set, arguments.from.map(|from| (from, None)), connection).await?;
             // The signer sees the result first.
-            anstream::eprint!("{}", simulate::text(&found, arguments.out.as_deref())?);
+            err!("{}", simulate::text(&found, arguments.out.as_deref())?);
             (found.digest, Some(found))
         }
     };

@@ -92,7 +92,7 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
             if signing.sign_to.is_none()
                 && let Some(doubt) = seal_warning(&name, &connection.with_short_timeout()).await
             {
-                anstream::eprintln!("{doubt}");
+                errln!("{doubt}");
             }
             let SessionName { tenant_id, session_id } = name.clone();
             let seal = v1::SealSession { tenant_id, session_id, reason };
@@ -110,7 +110,7 @@ async fn list(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let list = views::session::list(tenant, filter, log, limit, connection).await?;
-    views::session::losses(tenant, 0..u32::MAX, connection).await?.iter().for_each(|lost| anstream::eprintln!("{lost}"));
+    views::session::losses(tenant, 0..u32::MAX, connection).await?.iter().for_each(|lost| errln!("{lost}"));
     let mut notes = Vec::from_iter(
         list.basis.size().map(|size| format!("as of the newest checkpoint, which covers {}", entries_in_words(TreeSize(size)))),
     );
@@ -144,10 +144,7 @@ async fn show(selector: SessionSelector, purpose: Option<&str>, connection: &Con
         detail.read_content(purpose, connection).await?;
     }
     let session = &detail.session;
-    views::session::losses(&session.tenant_id, session.open_during(), connection)
-        .await?
-        .iter()
-        .for_each(|lost| anstream::eprintln!("{lost}"));
+    views::session::losses(&session.tenant_id, session.open_during(), connection).await?.iter().for_each(|lost| errln!("{lost}"));
     let mut rows = vec![
         ("session", session.session_id.clone()),
         ("tenant", session.tenant_id.clone()),

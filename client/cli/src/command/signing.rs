@@ -2,7 +2,7 @@
 
 use std::{
     path::Path,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Result, anyhow};
@@ -10,7 +10,7 @@ use proofline_client::{
     CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command,
 };
 use proofline_proto::{
-    logs,
+    clock, logs,
     v1::{self, SignedCommand, command::Action},
 };
 use proofline_verifier::{command_authority, escape, escape_json};
@@ -113,11 +113,9 @@ pub(super) async fn cover_older_spellings(
     for older in targets {
         let id = escape(&older.id);
         if signing.sign_to.is_some() {
-            anstream::eprintln!(
-                "warning: older entries spell it {id}, which a command file cannot cover too: repeat this without --sign-to"
-            );
+            errln!("warning: older entries spell it {id}, which a command file cannot cover too: repeat this without --sign-to");
         } else {
-            anstream::eprint!("as {id}, in older entries: {}", sign_and_submit(action(older), signing, connection).await?.text);
+            err!("as {id}, in older entries: {}", sign_and_submit(action(older), signing, connection).await?.text);
         }
     }
     Ok(current)
@@ -141,7 +139,7 @@ pub(super) async fn submit_for(
         Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW,
         None => COMMAND_LIFETIME,
     };
-    let command = sign_command(origin, action, SystemTime::now() + life, by)?;
+    let command = sign_command(origin, action, clock::now() + life, by)?;
     match &signing.sign_to {
         Some(file) => write(&CommandFile::new(command)?, file),
         None => send(command, connection).await,

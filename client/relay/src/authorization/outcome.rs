@@ -11,7 +11,6 @@ use proofline_proto::v1::{self, event::Body};
 use proofline_tools::{Call, CallEffects, ResultTrust, SessionText, ToolResult};
 use prost::Message as _;
 use serde_json::Value;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -21,7 +20,7 @@ use super::{
 };
 use crate::{
     caller::Caller,
-    clock::now_s,
+    clock::{Deadline, now_s},
     content::UnclaimedSweep,
     context_store::TreeState,
     event::{fingerprint, request_id},
@@ -198,7 +197,7 @@ impl Tenant {
         let RequestLookup::Open(open) = self.find_request(&request_id(caller, id))? else { return Ok(false) };
         let session = match &mut *open.stage.lock().await {
             RequestState::Running(_, run) => {
-                run.deadline = Instant::now() + Duration::from_secs(self.config.outcome_within_s);
+                run.deadline = Deadline::after(Duration::from_secs(self.config.outcome_within_s));
                 self.content.privacy.pseudonym(&self.id, &run.session).map_err(Fault::from)?
             }
             _ => return Ok(false),
@@ -245,7 +244,7 @@ impl Tenant {
             };
             for (key, open) in open {
                 let Ok(mut stage) = Arc::clone(&open.stage).try_lock_owned() else { continue };
-                let is_late = matches!(&*stage, RequestState::Running(_, run) if run.deadline < Instant::now());
+                let is_late = matches!(&*stage, RequestState::Running(_, run) if run.deadline.has_passed());
                 if !is_late {
                     continue;
                 }

@@ -81,6 +81,20 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-witness", &["proofline-client", "proofline-proto", "proofline-verifier"], &[]),
     ("proofline-cluster", LIBRARIES, &[]),
     ("proofline-docs", &["proofline-cluster", "proofline-proto", "proofline-verifier", "proofline-views"], &[]),
+    (
+        "proofline-kit",
+        &[
+            "proofline",
+            "proofline-client",
+            "proofline-cluster",
+            "proofline-ledger",
+            "proofline-node",
+            "proofline-proto",
+            "proofline-relay",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
     ("proofline-e2e", &[], LIBRARIES),
     ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
     (
@@ -100,6 +114,7 @@ const LIBRARIES: &[&str] = &[
     "proofline-cluster",
     "proofline-forms",
     "proofline-joining",
+    "proofline-kit",
     "proofline-ledger",
     "proofline-node",
     "proofline-proto",

@@ -123,7 +123,7 @@ pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<
 
 fn confirm_requests(asked: &[RequestFile], question: &str, yes: bool) -> Result<()> {
     let row = |it: &RequestFile| [it.request.name.clone(), it.request.summary(), it.request.fingerprint().to_string()];
-    anstream::eprint!("{}", table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row)));
+    err!("{}", table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row)));
     if !yes && !confirm(question, "use --yes to admit without a confirmation")? {
         bail!("no request was admitted");
     }

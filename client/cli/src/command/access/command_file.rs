@@ -68,7 +68,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl Fn() -> Resul
             };
             if !yes {
                 if io::stdin().is_terminal() {
-                    anstream::eprintln!("{}", command_text(&command)?);
+                    errln!("{}", command_text(&command)?);
                 }
                 let instead = "check the command with `proofline access command show`, then give --yes";
                 ensure!(confirm(&format!("Sign this as {}?", escape(&signatory.operator_id)), instead)?, "not signed");

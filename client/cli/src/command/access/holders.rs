@@ -87,7 +87,7 @@ pub(super) async fn remove(arguments: RemoveArguments, connection: &Connection) 
         match submit_for(&origin, action, &by, &at_once, connection).await {
             Ok(submitted) if submitted.exit == Exit::Done => removal.done.push(words),
             Ok(submitted) => {
-                anstream::eprint!("{}", submitted.text);
+                err!("{}", submitted.text);
                 exit = submitted.exit;
                 removal.left.push(format!("check that this is in the log: {words}"));
             }

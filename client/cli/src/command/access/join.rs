@@ -152,7 +152,7 @@ fn install_answer(
             ensure!(expected == found, "do not use this answer: its fingerprint is {found}, so the registrar did not write it")
         }
         None => {
-            anstream::eprintln!("{}", facts([("ledger", answer.origin.clone()), ("fingerprint", found.to_string())]));
+            errln!("{}", facts([("ledger", answer.origin.clone()), ("fingerprint", found.to_string())]));
             let question = "Did the registrar tell you this fingerprint, by phone or in person?";
             if !confirm(question, "give the fingerprint that the registrar told you with --fingerprint")? {
                 bail!("nothing was written");

@@ -98,7 +98,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ..
     } = report?;
     for folder in set_aside {
-        anstream::eprintln!("the backup has entries that the ledger lost: they are kept in {}", folder.display());
+        errln!("the backup has entries that the ledger lost: they are kept in {}", folder.display());
     }
 
     let payloads = match &arguments.keys {
@@ -152,7 +152,7 @@ fn make_private(directory: &Path) -> io::Result<()> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     match fs::metadata(directory).map(|found| found.permissions().mode()) {
         Ok(mode) if mode & 0o007 != 0 => fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)).or_else(|error| {
-            anstream::eprintln!("warning: every user of this machine may enter {}: {error}", directory.display());
+            errln!("warning: every user of this machine may enter {}: {error}", directory.display());
             Ok(())
         }),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -174,7 +174,7 @@ async fn report_finished(connection: &Connection) {
     let call = |link: Link| async move { link.cluster_api().finish_backup(v1::FinishBackupRequest {}).await };
     match connection.with_short_timeout().client.call(call).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
-        Err(error) => anstream::eprintln!("warning: `proofline cluster status` will not show this backup: {error}"),
+        Err(error) => errln!("warning: `proofline cluster status` will not show this backup: {error}"),
         Ok(_) => (),
     }
 }

@@ -148,11 +148,7 @@ fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutpu
     check_genesis(&genesis)?;
     let of_auditors = policy_of(&genesis)?.encode();
     check_callers(&genesis)?;
-    genesis
-        .operators
-        .iter()
-        .filter_map(crate::command::access::operator::clear_subject_warning)
-        .for_each(|line| anstream::eprintln!("{line}"));
+    genesis.operators.iter().filter_map(crate::command::access::operator::clear_subject_warning).for_each(|line| errln!("{line}"));
     write_new(out, &genesis.encode_to_vec())?;
     policy.map_or(Ok(()), |path| write_new(path, of_auditors.as_bytes()))?;
     show(&genesis, out)

@@ -292,7 +292,7 @@ async fn default_state(connection: &Connection) -> Result<String> {
     if connection.with_short_timeout().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
         return Ok(String::new());
     }
-    anstream::eprintln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
+    errln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
     let mut state = [0; 16];
     getrandom::fill(&mut state)?;
     Ok(hex::encode(state))
@@ -312,7 +312,7 @@ fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
             let mut secret = zeroize::Zeroizing::new([0; 32]);
             getrandom::fill(secret.as_mut_slice())?;
             write_pem(file, &zeroize::Zeroizing::new(format!("whsec_{}\n", BASE64_STANDARD.encode(secret.as_slice()))))?;
-            anstream::eprintln!("warning: anyone with this secret can forge messages. Give it to one receiver only, or use --kind ed25519");
+            errln!("warning: anyone with this secret can forge messages. Give it to one receiver only, or use --kind ed25519");
             String::new()
         }
         KeyKind::Ed25519 => {

@@ -40,7 +40,7 @@ pub(super) async fn run(TrustPolicyArguments { out, older, .. }: &TrustPolicyArg
     let (derived, checkpoint) = profile_policy::derive(earlier, connection).await?;
     match out {
         Some(out) => write_new(out, derived.policy.encode().as_bytes())?,
-        None => anstream::eprintln!("the old trust policy is kept in {}", profile_policy::install(&derived, connection)?.display()),
+        None => errln!("the old trust policy is kept in {}", profile_policy::install(&derived, connection)?.display()),
     }
     let (out, PolicyOverTime { policy: found, vouched, .. }) = (out.as_ref().unwrap_or(&connection.profile.policy), derived);
     let (nodes, mut left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));

@@ -162,7 +162,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
         Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
         Ok(other) => {
-            unreadable.iter().for_each(|value| anstream::eprintln!("note: {value}"));
+            unreadable.iter().for_each(|value| errln!("note: {value}"));
             not_allowed(other, event)
         }
         Err(error) => Err(no_verdict(error)),
@@ -172,7 +172,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
         // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if answer.is_err() => {}
         Ok(Err(_)) | Err(_) => {
-            anstream::eprintln!("note: the journal still has events for the log; the next `proofline event propose` sends them")
+            errln!("note: the journal still has events for the log; the next `proofline event propose` sends them")
         }
     }
     answer

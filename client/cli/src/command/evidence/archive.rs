@@ -134,7 +134,7 @@ async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection
     let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
     ensure!(is_last(&note), "the node does not show log {log} up to its end");
     if let Some(aside) = archive.set_aside_lost(ended)? {
-        anstream::eprintln!("the archive has entries of log {log} that the ledger lost: they are kept in {}", aside.display());
+        errln!("the archive has entries of log {log} that the ledger lost: they are kept in {}", aside.display());
     }
     extend(archive, &checkpoint, &note, connection).await
 }

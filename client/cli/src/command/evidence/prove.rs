@@ -190,7 +190,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
         let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default()).context("--from-key is not hex")?;
         let proof = client.inherited_rows(&v1::ProveRowsRequest { log, table, from_key, page_size: ROWS_MAX }).await?;
         if let Some(last) = proof.rows.get(ROWS_MAX as usize - 1) {
-            anstream::eprintln!("there may be more rows: continue with --from-key {}00", hex::encode(&last.key));
+            errln!("there may be more rows: continue with --from-key {}00", hex::encode(&last.key));
         }
         return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
     }

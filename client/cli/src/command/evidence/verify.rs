@@ -73,7 +73,7 @@ pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Pol
         }
         (None, None) => return Err(UsageError("no trust policy: give --policy FILE, or a profile").into()),
     };
-    policy.warnings().for_each(|warning| anstream::eprintln!("warning: {warning}"));
+    policy.warnings().for_each(|warning| errln!("warning: {warning}"));
     Ok(policy)
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
             // Show a successor only if the trust policy leads to it, and report entries lost before it.
             connection.checked_checkpoint().await?;
             if let Some(lost) = connection.ended_logs()?.iter().find(|it| it.number() == log).and_then(|it| it.end().lost_in_words()) {
-                anstream::eprintln!("{lost}");
+                errln!("{lost}");
             }
             log = logs::log_of(run.first.0);
         }
@@ -63,7 +63,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
     // No output would suggest that the whole log has no match.
     if shown == 0 {
         let of = arguments.session.map_or_else(String::new, |session| format!(" of session {session}"));
-        anstream::eprintln!("{}", escape(&format!("no entry{of} between {from} and {size}; start earlier with --from")));
+        errln!("{}", escape(&format!("no entry{of} between {from} and {size}; start earlier with --from")));
     }
     Ok(CommandOutput::printed())
 }

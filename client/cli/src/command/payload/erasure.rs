@@ -95,7 +95,7 @@ async fn erase_subject(typed: v1::EraseSubject, signing: &SigningArguments, conn
         let first = recorded.first().or(all.first()).unwrap_or(&typed.subject);
         for other in all.iter().filter(|it| *it != first) {
             let why = if recorded.contains(other) { "entries also have them" } else { "they may also own payloads" };
-            anstream::eprintln!("note: {why} as {}, which needs a command file of its own", escape(other));
+            errln!("note: {why} as {}, which needs a command file of its own", escape(other));
         }
         return submit(action(first), signing, connection).await;
     }
@@ -138,7 +138,7 @@ async fn least_erased(target: &TargetArguments, typed: &str, connection: &Connec
             .iter()
             .map(|((is_erased, ..), it)| format!("{} ({})", escape(it), if *is_erased { "erased" } else { "never erased" }))
             .collect();
-        anstream::eprintln!("the log has this person as {}; the one that is furthest behind follows", listed.join(" and "));
+        errln!("the log has this person as {}; the one that is furthest behind follows", listed.join(" and "));
     }
     Ok(states.into_iter().min().map(|(_, subject)| subject).or(all.first()).map_or(typed, String::as_str).to_owned())
 }

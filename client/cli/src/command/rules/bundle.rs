@@ -36,7 +36,7 @@ fn read_file(path: &Path) -> Result<String> {
     }
     let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
     let map: ToolMap = text.parse().with_context(|| format!("{} is not a tool map", path.display()))?;
-    map.warnings().iter().for_each(|warning| anstream::eprintln!("warning: {}: {warning}", path.display()));
+    map.warnings().iter().for_each(|warning| errln!("warning: {}: {warning}", path.display()));
     Ok(text)
 }
 

@@ -10,14 +10,15 @@ use std::{
 
 use proofline_client::{Client, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
 use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, Port};
+use proofline_kit::Caller;
 use proofline_proto::v1::{GetCollectorHeadRequest, OutcomeStatus};
 use serde_json::{Value, json};
 
-use super::{LOOK_AGAIN, Relayed, WITHIN, call, model_calls, start};
+use super::{LOOK_AGAIN, Relayed, WITHIN, model_calls, start};
 
 /// The relay's directory as a snapshot of its machine has it, with an address of its own.
 struct Snapshot {
-    relay: PlannedRelay,
+    relay: Caller,
     _port: Port,
 }
 
@@ -26,11 +27,11 @@ impl Snapshot {
         let original = relayed.relay.config.parent().unwrap();
         let (directory, port): (PathBuf, _) = (original.with_file_name("snapshot"), Port::any().unwrap());
         assert!(Command::new("cp").arg("-a").arg(original).arg(&directory).status().unwrap().success());
-        let mut relay = relayed.relay.clone();
+        let mut relay = PlannedRelay::clone(&relayed.relay);
         (relay.config, relay.address) = (directory.join("relay.toml"), port.address());
         let config = fs::read_to_string(&relay.config).unwrap().replace(&relayed.relay.address.to_string(), &relay.address.to_string());
         fs::write(&relay.config, config).unwrap();
-        Self { relay, _port: port }
+        Self { relay: Caller::new(relay), _port: port }
     }
 }
 
@@ -79,7 +80,7 @@ async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
     relayed.kill();
     relayed.kill_node();
     let mut copy = start(&snapshot.relay).await;
-    assert_eq!(call(&snapshot.relay, "POST", "/v1/events", &model_calls(&["only-in-the-copy"]), "").await.0, 202);
+    assert_eq!(snapshot.relay.call("POST", "/v1/events", &model_calls(&["only-in-the-copy"])).await.0, 202);
     relayed.start_node().await;
     let original = std::mem::replace(&mut relayed.relay, snapshot.relay.clone());
     relayed.health_until(|status, health| status == 503 && health["problems"][0]["cause"] == "stale_directory").await;
@@ -118,15 +119,15 @@ async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
     let until = Instant::now() + WITHIN;
     let (winner, loser) = 'race: loop {
         for (one, other) in [(&relayed.relay, &snapshot.relay), (&snapshot.relay, &relayed.relay)] {
-            if call(other, "GET", "/v1/health", &Value::Null, "").await.1["problems"][0]["cause"] == "stale_directory" {
+            if other.call("GET", "/v1/health", &Value::Null).await.1["problems"][0]["cause"] == "stale_directory" {
                 break 'race (one.clone(), other.clone());
             }
         }
         assert!(Instant::now() < until, "both clones go on");
         tokio::time::sleep(LOOK_AGAIN).await;
     };
-    assert_eq!(call(&loser, "POST", "/v1/events", &model_calls(&["refused"]), "").await.0, 503);
-    assert_eq!(call(&winner, "POST", "/v1/events?wait=1", &model_calls(&["d"]), "").await.0, 200);
+    assert_eq!(loser.call("POST", "/v1/events", &model_calls(&["refused"])).await.0, 503);
+    assert_eq!(winner.call("POST", "/v1/events?wait=1", &model_calls(&["d"])).await.0, 200);
     assert_eq!(relayed.logged_models().await, ["before", "a", "b", "c", "d"]);
 }
 
@@ -215,9 +216,9 @@ async fn two_relays_that_overlap_report_on_an_intent_once() {
     // The copy is current, so it takes over. Until the original notices, both have the same three calls.
     let snapshot = Snapshot::take(&relayed);
     let _clone = start(&snapshot.relay).await;
-    assert_eq!(call(&snapshot.relay, "POST", "/v1/events?wait=1", &model_calls(&["taken-over"]), "").await.0, 200);
+    assert_eq!(snapshot.relay.call("POST", "/v1/events?wait=1", &model_calls(&["taken-over"])).await.0, 200);
     let report = async |relay: &PlannedRelay, id: &str, status: &str| {
-        let (code, said) = call(relay, "POST", &format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": status }), "").await;
+        let (code, said) = relay.call("POST", &format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": status })).await;
         assert!(matches!(code, 200 | 202), "{said}");
     };
     for (id, status) in [("same", "failed"), ("given-up", "cancelled"), ("reported-late", "unknown")] {

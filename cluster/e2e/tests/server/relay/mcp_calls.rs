@@ -1,4 +1,4 @@
-//! The proxies follow whole calls of MCP 2026-07-28. The expected results of `recordings/outside.json` are model-labelled.
+//! The proxies follow whole calls of MCP 2026-07-28. The expected results of the recording `outside.json` are model-labelled.
 
 use std::{
     collections::VecDeque,
@@ -11,6 +11,7 @@ use std::{
 
 use axum::{Router, body::Bytes, http::Response, response::Redirect, routing::post};
 use proofline_cluster::{Binaries, TENANT};
+use proofline_kit::inputs::recording;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -23,7 +24,7 @@ fn file(name: &str) -> PathBuf {
 }
 
 fn cases(list: &str) -> Vec<Value> {
-    serde_json::from_str::<Value>(&fs::read_to_string(file("recordings/outside.json")).unwrap()).unwrap()[list].as_array().unwrap().clone()
+    serde_json::from_str::<Value>(&fs::read_to_string(recording("outside.json")).unwrap()).unwrap()[list].as_array().unwrap().clone()
 }
 
 /// A relay with the servers `one`, `two`, `moved` and `oauth`. They give the queued results in turn, each as JSON or as an event.
@@ -34,8 +35,8 @@ struct Proxied {
 
 impl Proxied {
     async fn found() -> Self {
-        let rules = file("recordings/outside.cedar").display().to_string();
-        let mut relayed = Relayed::with_rules(&[&rules], &format!("tools = [{:?}]", file("recordings/outside.toml"))).await;
+        let rules = recording("outside.cedar").display().to_string();
+        let mut relayed = Relayed::with_rules(&[&rules], &format!("tools = [{:?}]", recording("outside.toml"))).await;
         let results = Arc::new(Mutex::new(VecDeque::<(String, bool)>::new()));
         let queued = Arc::clone(&results);
         let answer = async move |_: Bytes| {

@@ -1,6 +1,6 @@
 //! Admission to a running ledger: each request becomes commands that registrars sign.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
@@ -48,9 +48,7 @@ pub(super) async fn admit(
                 && proofline_views::rules::apply_version(connection).await? < 3
             {
                 *no_history = false;
-                anstream::eprintln!(
-                    "note: forbidding history to {collector_id:?} needs apply version 3: register it again after the upgrade"
-                );
+                errln!("note: forbidding history to {collector_id:?} needs apply version 3: register it again after the upgrade");
             }
             if let (Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }), RequestedIdentity::Person { tenant, .. }) =
                 (action, &it.request.wants)
@@ -149,7 +147,7 @@ fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &
                 }
                 command
             }
-            None => sign_command(origin, action, SystemTime::now() + COMMAND_LIFETIME, by)?,
+            None => sign_command(origin, action, clock::now() + COMMAND_LIFETIME, by)?,
         };
         Ok((command, needed))
     };
@@ -160,7 +158,7 @@ fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &
 async fn submit(command: v1::SignedCommand, connection: &Connection) -> Result<()> {
     match send(command, connection).await {
         Ok(answer) => {
-            anstream::eprint!("{}", answer.text);
+            err!("{}", answer.text);
             Ok(())
         }
         Err(error) if is_done(&error) => Ok(()),

@@ -25,11 +25,7 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         grants: files.iter().flat_map(grants).collect(),
         predecessor: None,
     };
-    genesis
-        .operators
-        .iter()
-        .filter_map(crate::command::access::operator::clear_subject_warning)
-        .for_each(|line| anstream::eprintln!("{line}"));
+    genesis.operators.iter().filter_map(crate::command::access::operator::clear_subject_warning).for_each(|line| errln!("{line}"));
     let holders = |role: v1::OperatorRole| genesis.operators.iter().filter(|it| it.roles.contains(&role.into())).count();
     let registrars = holders(v1::OperatorRole::Registrar);
     ensure!(
@@ -45,7 +41,7 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         administrators: administrators.len().try_into()?,
         ..Default::default()
     };
-    key_warnings(&keys).iter().for_each(|warning| anstream::eprintln!("warning: {warning}"));
+    key_warnings(&keys).iter().for_each(|warning| errln!("warning: {warning}"));
     let policy = policy_of(&genesis)?.encode();
     let endpoints: Vec<String> = members.iter().map(|it| format!("https://{}", it.client_address)).collect();
     let give = |it: &RequestFile| {

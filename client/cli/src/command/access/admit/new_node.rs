@@ -106,7 +106,7 @@ async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInp
 
 /// Waits until the new node runs, adds it as a member, and removes the lost one.
 pub(super) async fn wait(new_node: &NewNode, answer: &Path, fingerprint: &Fingerprint, connection: &Connection) -> Result<()> {
-    anstream::eprintln!(
+    errln!(
         "{} is admitted. Copy {} to it, and run `proofline access join answer --start` there (fingerprint {fingerprint}). This command waits for \
          the node, and then makes it a member. If you interrupt it, run it again",
         new_node.name,
@@ -129,8 +129,8 @@ pub(super) async fn wait(new_node: &NewNode, answer: &Path, fingerprint: &Finger
         connection.client.change_membership(remove, CATCH_UP_TIMEOUT).await?;
     }
     connection.client.learn_members().await;
-    anstream::eprintln!("clients follow by themselves; witnesses and offline verifiers need a new trust policy");
-    anstream::eprintln!("next: proofline cluster trust-policy --out with-{}.policy", new_node.name);
+    errln!("clients follow by themselves; witnesses and offline verifiers need a new trust policy");
+    errln!("next: proofline cluster trust-policy --out with-{}.policy", new_node.name);
     Ok(())
 }
 

@@ -80,7 +80,7 @@ pub(super) fn admit(directory: &Path, arguments: &AdmitArguments, connect: impl 
     for it in &asked {
         roots.sign_unrecorded(&mut it.request.clone(), arguments.days).with_context(|| it.path.display().to_string())?;
     }
-    anstream::eprintln!("{}", recovery_order::in_words(&plan.order)?);
+    errln!("{}", recovery_order::in_words(&plan.order)?);
     confirm_requests(&asked, "End this log for good, and shut out the lost nodes?", arguments.yes)?;
 
     let survivor = roots.replace_peer_root(&plan.survivor.name, arguments.days, typed.as_deref().map(String::as_str))?;
@@ -115,7 +115,7 @@ fn new_nodes(arguments: &AdmitArguments, known: &[v1::NodeKey]) -> Result<Vec<Re
     for path in arguments.requests.iter().filter(|path| *path != Path::new("*.request")) {
         let file = RequestFile::read(path)?;
         if !matches!(file.request.wants, RequestedIdentity::Node { .. }) || file.request.certificates.is_some() {
-            anstream::eprintln!("skipped {}: it is not from a node, or was certified before", path.display());
+            errln!("skipped {}: it is not from a node, or was certified before", path.display());
             continue;
         }
         let name = &file.request.name;

@@ -31,7 +31,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool, connect: impl
     let mut by = if only_shows { Vec::new() } else { signatories_if_any(signers, connect)? };
     by.retain(|own| !signers.is_empty() || !command.signers().contains(&own.operator_id.as_str()));
     if !yes && !by.is_empty() {
-        anstream::eprintln!("{}", in_words(&command)?);
+        errln!("{}", in_words(&command)?);
         ensure!(prompt::confirm("End this log for good?", "check the order above, then give --yes")?, "not signed");
     }
     by.iter().try_for_each(|signatory| command.sign(signatory))?;
@@ -50,10 +50,10 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &SigningArgument
     if let Some(loss) =
         (0..known.newest()).rev().find_map(|log| known.end(log)?.loss().filter(|loss| loss.from_backup || !loss.lost().is_empty()))
     {
-        anstream::eprintln!("lost: {}\n", lost_entries(&loss));
+        errln!("lost: {}\n", lost_entries(&loss));
     }
     show_in_force(connection).await;
-    anstream::eprintln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
+    errln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
     ensure!(yes || prompt::confirm(question, "check the lists above, then give --yes")?, "not confirmed");
     submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection)
@@ -64,9 +64,9 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &SigningArgument
 /// A list that the caller may not read is reported as missing: the holder of a responder key may lack the certificate role operator.
 async fn show_in_force(connection: &Connection) {
     let show = |title: &str, list: Result<CommandOutput>| match list {
-        Ok(list) if list.text.is_empty() => anstream::eprintln!("{}: none\n", escape(title)),
-        Ok(list) => anstream::eprintln!("{}:\n{}", escape(title), list.text),
-        Err(error) => anstream::eprintln!("{}\n", escape(&format!("{title}: NOT SHOWN: {error}"))),
+        Ok(list) if list.text.is_empty() => errln!("{}: none\n", escape(title)),
+        Ok(list) => errln!("{}:\n{}", escape(title), list.text),
+        Err(error) => errln!("{}\n", escape(&format!("{title}: NOT SHOWN: {error}"))),
     };
     show("operators", operator::list(connection).await);
     show("roles", role::list(connection).await);

@@ -68,7 +68,7 @@ pub(super) async fn run<R: ImportReader>(
     (report.read, report.shown) = (reader.tally(0), Some(shown.len() as u64));
     report.note_history(&history);
     progress.finish_and_clear();
-    anstream::eprint!("{}", report.table(since));
+    err!("{}", report.table(since));
     Ok(report.judge(CommandOutput::printed().with_note(report.notes())))
 }
 
@@ -91,7 +91,7 @@ impl DryRunKeys {
         }
         let current = current.or_else(|| own.clone());
         if current.is_none() && arguments.subjects == SubjectMode::Pseudonym {
-            anstream::eprintln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
+            errln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
         }
         let mut throwaway = [0; 32];
         getrandom::fill(&mut throwaway)?;

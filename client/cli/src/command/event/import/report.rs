@@ -34,9 +34,9 @@ impl ImportReport {
     pub(super) fn add_problems(&mut self, problems: Vec<InputProblem>, progress: &ProgressBar) {
         for problem in problems {
             if self.problems.len() < SHOWN_MAX {
-                progress.suspend(|| anstream::eprintln!("warning: {}", escape(&problem.to_string())));
+                progress.suspend(|| errln!("warning: {}", escape(&problem.to_string())));
             } else if self.problems.len() == SHOWN_MAX {
-                progress.suspend(|| anstream::eprintln!("warning: there are more; --output json lists them all"));
+                progress.suspend(|| errln!("warning: there are more; --output json lists them all"));
             }
             self.problems.push(problem);
         }

@@ -58,7 +58,7 @@ pub(super) async fn run(
         return Err(UsageError("the directory has files in the other format: leave out --format, or use another directory").into());
     }
     let next = files.resumes_at().or(arguments.from).unwrap_or(0);
-    anstream::eprintln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
+    errln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
     let mut feed = FileExporter { connection, directory, files, next, progress: progress::counter("entries") };
     feed.select_newest_node().await?;
     let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
@@ -96,7 +96,7 @@ impl FileExporter<'_> {
     }
 
     fn print(&self, text: &str) {
-        self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
+        self.progress.suspend(|| errln!("{}", escape(text)));
     }
 
     /// Switches to the node with the newest trusted checkpoint.

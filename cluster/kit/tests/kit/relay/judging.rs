@@ -1,25 +1,19 @@
 //! Calls are judged by their effect, and what a tool map cannot read does not run. The expected results are model-labelled.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
 
 use proofline_cluster::TENANT;
+use proofline_kit::{eventually, inputs::recording};
 use serde_json::{Value, json};
 
 use super::Relayed;
-
-fn recording(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/relay/recordings").join(name)
-}
 
 fn lines(name: &str) -> Vec<Value> {
     fs::read_to_string(recording(name)).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-async fn guarded(rules: &[&str]) -> Relayed {
-    Relayed::with_rules(rules, &format!("tools = [\"claude-code\", \"codex\", \"gemini-cli\", {:?}]", recording("inputs.toml"))).await
+fn guarded(rules: &[&str]) -> Relayed {
+    Relayed::with_rules(rules, &format!("tools = [\"claude-code\", \"codex\", \"gemini-cli\", {:?}]", recording("inputs.toml")))
 }
 
 /// Returns why the hook stopped a call.
@@ -32,7 +26,7 @@ async fn hook(relayed: &Relayed, agent: &str, mut input: Value) -> Option<String
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
-    let relayed = guarded(&["proofline", "coding-agents"]).await;
+    let relayed = guarded(&["proofline", "coding-agents"]);
     let mut wrong = Vec::new();
     for (number, case) in lines("commands.jsonl").iter().enumerate() {
         let mut last = Value::Null;
@@ -42,8 +36,7 @@ async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
             let request = json!({ "session": name, "agent": name, "tool": call["tool"], "arguments": call["input"], "cwd": call["cwd"], "timeout_ms": 30_000 });
             last = relayed.call("POST", "/v1/ask", &request).await.1;
             if call["approve"] == true && last["verdict"] == "require_approval" {
-                let (index, signer) = (last["index"].as_str().unwrap(), relayed.governed.signer("rita"));
-                relayed.governed.done(&["approval", "grant", index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+                relayed.kit.approve(&last);
                 assert_eq!(relayed.call("POST", "/v1/ask", &request).await.1["go"], true, "{call}");
             }
         }
@@ -61,7 +54,7 @@ async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_map_cannot_read_does_not_run_under_rules_that_do_not_know_of_it() {
-    let relayed = guarded(&["coding-agents", recording("inputs.cedar").to_str().unwrap()]).await;
+    let relayed = guarded(&["coding-agents", recording("inputs.cedar").to_str().unwrap()]);
     for (number, case) in lines("inputs.jsonl").iter().enumerate() {
         let session = format!("case-{number}");
         let go = match case["via"].as_str().unwrap() {
@@ -82,27 +75,27 @@ async fn what_a_map_cannot_read_does_not_run_under_rules_that_do_not_know_of_it(
     let answer = relayed.call("POST", "/v1/ask", &request).await.1;
     assert!(answer["message"].as_str().unwrap().contains("`arguments.amount` cannot be read: \"1,200.50\""), "{answer}");
     relayed.delivered().await;
-    let outcome = relayed.logged_outcomes().await.pop().unwrap();
+    let outcome = relayed.logged_outcomes().pop().unwrap();
     assert_eq!((outcome.status(), outcome.error_type.as_str()), (proofline_proto::v1::OutcomeStatus::Denied, "unreadable"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_project_is_fixed_at_the_first_call_and_sub_agents_inherit_it() {
-    let mut relayed = guarded(&["coding-agents"]).await;
+    let mut relayed = guarded(&["coding-agents"]);
     let remove = |cwd: &str, agent: &str| json!({ "session_id": "s", "agent_id": agent, "cwd": cwd, "tool_name": "Bash", "tool_input": { "command": "rm -rf data" } });
     assert_eq!(hook(&relayed, "claude-code", remove("/home/dana/shop", "")).await, None);
-    relayed.restart().await;
+    relayed.relay.restart();
     for agent in ["", "helper"] {
         assert!(hook(&relayed, "claude-code", remove("/home/dana/billing", agent)).await.is_some(), "{agent}");
         assert_eq!(hook(&relayed, "claude-code", remove("/home/dana/shop/web", agent)).await, None, "{agent}");
     }
-    let logged = format!("{:?}", relayed.logged().await);
+    let logged = format!("{:?}", relayed.kit.events());
     assert!(logged.contains("file:~/shop/web/data"), "{logged}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn real_agents_relative_paths_and_searches_are_stopped() {
-    let relayed = guarded(&["coding-agents"]).await;
+    let relayed = guarded(&["coding-agents"]);
     for name in ["codex-relative-path", "gemini-cli-relative-path", "gemini-cli-search"] {
         let agent = if name.starts_with("codex") { "codex" } else { "gemini-cli" };
         let mut before = lines(&format!("{name}.jsonl"));
@@ -116,39 +109,37 @@ async fn real_agents_relative_paths_and_searches_are_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
-    let relayed = guarded(&["proofline", "coding-agents"]).await;
+    let relayed = guarded(&["proofline", "coding-agents"]);
     let shell =
         |command: &str| json!({ "session_id": "s", "cwd": "/home/dana/shop", "tool_name": "Bash", "tool_input": { "command": command } });
     let both = || shell("git push origin topic && git push --force origin main");
     // The first response may not wait until the rules are parsed.
-    let (until, mut denial) = (std::time::Instant::now() + super::WITHIN, hook(&relayed, "claude-code", both()).await.unwrap());
-    while !denial.contains("Blocked") && std::time::Instant::now() < until {
-        denial = hook(&relayed, "claude-code", both()).await.unwrap();
-    }
+    eventually("the relay knows the rules", async || hook(&relayed, "claude-code", both()).await.unwrap().contains("Blocked")).await;
+    let denial = hook(&relayed, "claude-code", both()).await.unwrap();
     assert!(denial.contains("(rule code-rewrites). Push to a new branch") && !denial.contains("code-ask-first"), "{denial}");
 
     let asked = hook(&relayed, "claude-code", shell("git push origin topic")).await.unwrap();
     let index = asked.split("needs approval ").nth(1).unwrap().split(',').next().unwrap();
-    let scope = &relayed.governed.done(&["approval", "show", index, "--tenant", TENANT])["scope"];
+    let scope = &relayed.kit.json(&["approval", "show", index, "--tenant", TENANT])["scope"];
     assert!(scope["resources"][0].as_str().unwrap().starts_with("command:git push in ~/shop #") && scope["until"].is_string(), "{scope}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answer_is_complete_about_resources_that_were_cut() {
-    let relayed = guarded(&["proofline"]).await;
+    let relayed = guarded(&["proofline"]);
     let files: Vec<_> = (100..200).map(|number| format!("f{number}")).collect();
     let arguments = json!({ "command": format!("tee {}", files.join(" ")) });
     let request = json!({ "session": "s", "tool": "Bash", "arguments": arguments, "cwd": "/srv/shop", "timeout_ms": 30_000 });
     assert_eq!(relayed.call("POST", "/v1/ask", &request).await.1["go"], true);
-    let out = relayed.governed.world.plan().root.join("cut.evidence.zip").display().to_string();
+    let out = relayed.kit.path("cut.evidence.zip");
     let last = "file:/srv/shop/f199";
     for command in [
         &["lineage", "--resource", last][..],
         &["session", "blast-radius", "s"],
         &["evidence", "export", "--resource", last, "--out", &out],
     ] {
-        let output = relayed.governed.proofline(&[command, &["--tenant", TENANT]].concat());
-        assert_eq!(output.status.code(), Some(4), "{command:?}: {output:?}");
-        assert!(String::from_utf8_lossy(&output.stdout).contains("only some of its resources"), "{command:?}: {output:?}");
+        let output = relayed.kit.proofline(&[&["--output", "json"], command, &["--tenant", TENANT]].concat());
+        assert_eq!(output.exit_code, 4, "{command:?}: {output:?}");
+        assert!(output.stdout.contains("only some of its resources"), "{command:?}: {output:?}");
     }
 }

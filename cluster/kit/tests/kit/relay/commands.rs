@@ -1,11 +1,9 @@
 //! What the log gets of a command's operands, what an approval of it covers, and the hooks that are no tool calls.
 
+use proofline_kit::inputs::{TRACE, span};
 use serde_json::{Value, json};
 
-use super::{
-    Relayed,
-    telemetry::{TRACE, export, span},
-};
+use super::Relayed;
 
 const PROJECT: &str = "/home/dana/shop";
 
@@ -30,12 +28,12 @@ fn shell(command: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
-    let mut relayed = Relayed::with_rules(&["coding-agents"], "tools = [\"claude-code\"]").await;
+    let mut relayed = Relayed::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
     let publish = |token: &str| format!("cargo publish --token madeup-{token}");
     let ask = |session: &str, token: &str| json!({ "session": session, "tool": "Bash", "arguments": { "command": publish(token) }, "cwd": PROJECT });
 
     let held = relayed.run(ask("first", "a"), &Value::Null).await;
-    relayed.sign("rita", &["approval", "grant", held["index"].as_str().unwrap(), "--reason", "a release"]);
+    relayed.kit.sign("rita", &["approval", "grant", held["index"].as_str().unwrap(), "--reason", "a release"]);
     assert_eq!(relayed.run(ask("first", "a"), &Value::Null).await["go"], true);
 
     // The approval covers the same operands in another session, through another way in, and no others.
@@ -46,18 +44,18 @@ async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
     let arguments = json!({ "command": publish("c") }).to_string();
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "Bash"), ("gen_ai.tool.call.arguments", &arguments)];
     let run = [("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "coder")];
-    assert_eq!(export(&relayed, &[span(2, 1, &call), span(1, 0, &run)]).await.0, 200);
+    assert_eq!(relayed.export(&[span(2, 1, &call), span(1, 0, &run)]).await.0, 200);
     let traced = format!("{TRACE}/coder");
-    relayed.until("the traced call is in the log", |relayed| relayed.session(&traced).to_string().contains("cargo publish")).await;
+    relayed.until("the traced call is in the log", |relayed| relayed.kit.session(&traced).to_string().contains("cargo publish")).await;
 
-    let logged = format!("{:?}", relayed.logged().await);
+    let logged = format!("{:?}", relayed.kit.events());
     assert_eq!(logged.matches("command:cargo publish").count(), 5, "{logged}");
     assert!(!logged.contains("madeup") && !logged.contains("unkeyed"), "{logged}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skills_other_editors_and_other_directories_are_guarded() {
-    let relayed = Relayed::with_rules(&["coding-agents"], "").await;
+    let relayed = Relayed::with_rules(&["coding-agents"], "");
 
     let denial = hook(&relayed, "claude-code", "skill", "PreSkillShellCommand", shell("git push --force origin main")).await;
     let output = &denial["hookSpecificOutput"];

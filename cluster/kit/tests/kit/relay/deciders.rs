@@ -9,11 +9,11 @@ use super::{Relayed, provenance::office};
 
 /// Returns what a command prints for people.
 fn printed(relayed: &Relayed, line: &str) -> String {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
-    command.env("PROOFLINE_PROFILE", relayed.governed.world.plan().profile("admin")).env("PROOFLINE_TENANT", TENANT);
-    let output = command.args(line.split(' ')).output().unwrap();
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    let mut arguments: Vec<_> = line.split(' ').collect();
+    if !line.starts_with("review action") {
+        arguments.extend(["--tenant", TENANT]);
+    }
+    relayed.kit.text(&arguments)
 }
 
 fn assert_line(text: &str, parts: &[&str]) {
@@ -22,16 +22,16 @@ fn assert_line(text: &str, parts: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_names_its_approver_everywhere() {
-    let relayed = office("").await;
+    let relayed = office("");
     let pay = |amount: u32| json!({ "session": "s", "tool": "pay", "arguments": { "amount": amount } });
     let (held, other) = (relayed.run(pay(2_000), &Value::Null).await, relayed.run(pay(3_000), &Value::Null).await);
     let [held, other] = [&held, &other].map(|answer| answer["index"].as_str().unwrap());
-    let granted = relayed.sign("rita", &["approval", "grant", held, "--reason", "called the customer"]);
-    relayed.sign("sam", &["approval", "deny", other, "--reason", "too much"]);
+    let granted = relayed.kit.sign("rita", &["approval", "grant", held, "--reason", "called the customer"]);
+    relayed.kit.sign("sam", &["approval", "deny", other, "--reason", "too much"]);
     let allowed = relayed.run(pay(2_000), &Value::Null).await;
     assert_eq!(allowed["go"], true, "{allowed}");
 
-    let listed = relayed.governed.done(&["approval", "list", "--answered", "--tenant", TENANT])["approvals"][0].clone();
+    let listed = relayed.kit.json(&["approval", "list", "--answered", "--tenant", TENANT])["approvals"][0].clone();
     let resolution = &listed["resolution"];
     assert_eq!((&resolution["index"], &resolution["operator_ids"]), (&granted["index"], &json!(["rita"])), "{listed}");
     assert!(!listed.to_string().contains("did not keep"), "{listed}");
@@ -47,18 +47,18 @@ async fn an_approval_names_its_approver_everywhere() {
     let (file, report) = (directory.path().join("s.evidence.zip"), directory.path().join("s.html"));
     printed(&relayed, &format!("evidence export --session s --out {}", file.display()));
     let mut verify = Command::new(Binaries::beside_current().unwrap().path("proofline-verify"));
-    verify.arg(file).arg("--policy").arg(relayed.governed.world.plan().root.join("policy.txt")).arg("--report").arg(&report);
+    verify.arg(file).arg("--policy").arg(relayed.kit.plan().root.join("policy.txt")).arg("--report").arg(&report);
     assert!(verify.output().unwrap().status.success());
     assert_line(&std::fs::read_to_string(report).unwrap(), &[&format!("approval of entry {other} refused"), "signed by sam: too much"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_containment_and_its_release_name_their_signers() {
-    let relayed = office("").await;
-    relayed.sign("rita", &["contain", "agent", "agent-1", "--reason", "reads the payroll"]);
+    let relayed = office("");
+    relayed.kit.sign("rita", &["contain", "agent", "agent-1", "--reason", "reads the payroll"]);
     let denied = relayed.run(json!({ "session": "s", "tool": "pay", "arguments": { "amount": 1 } }), &Value::Null).await;
-    let second = relayed.governed.signer("sam");
-    relayed.sign("rita", &["contain", "release", "1", "--reason", "false alarm", "--signer", &second]);
+    let second = relayed.kit.signer("sam");
+    relayed.kit.sign("rita", &["contain", "release", "1", "--reason", "false alarm", "--signer", &second]);
     let list = printed(&relayed, "contain list --released");
     assert_line(&list, &["  rita  ", "reads the payroll", "released by sam, rita at 2", "false alarm"]);
     assert_line(&printed(&relayed, "contain effect 1"), &["by", "rita: reads the payroll"]);

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use proofline_cluster::TENANT;
+use proofline_cluster::{RelaySettings, TENANT};
 use proofline_proto::content::{ContentKind, DropReason, DroppedPayload};
 use serde_json::{Value, json};
 
-use super::{ALL, Logged, Relayed, text};
+use super::{super::ruled, ALL, Logged, Relayed, text};
 
 fn prompt(session: &str, kib: usize) -> Value {
     json!({ "events": [{ "session": session, "intent_declared": {}, "prompt": "x ".repeat(kib * 512) }] })
@@ -17,24 +17,24 @@ fn drop_reasons(logged: &[Logged]) -> Vec<Option<DropReason>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_crash() {
-    let mut relayed = Relayed::with_one_node(&format!("{ALL}\ncontent_max_mib = 1")).await;
+async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_restart() {
+    let mut relayed = Relayed::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
     let token = relayed.relay.token.with_file_name("quiet.token");
     fs::copy(&relayed.relay.token, &token).unwrap();
     fs::write(&token, "q".repeat(32)).unwrap();
     let quiet =
         format!("[[caller]]\nname = \"quiet\"\ntenant = \"{TENANT}\"\ntoken_file = {token:?}\nagents = [\"a\"]\nsubjects = [\"u\"]\n");
     fs::write(&relayed.relay.config, fs::read_to_string(&relayed.relay.config).unwrap() + &quiet).unwrap();
-    relayed.restart().await;
-    relayed.kill_node();
+    relayed.relay.restart();
+    relayed.kit.stop_node();
     for _ in 0..5 {
         relayed.post("/v1/events", prompt("flood", 250)).await;
     }
     let authorization = format!("Authorization: Bearer {}\r\n", "q".repeat(32));
     assert_eq!(relayed.call_as("POST", "/v1/events", &prompt("quiet", 250), &authorization).await.0, 202);
     assert_eq!(relayed.metric("content_dropped_total", ",reason=\"queue_full\"").await, 2);
-    relayed.restart().await;
-    relayed.start_node().await;
+    relayed.relay.restart();
+    relayed.kit.start_node();
 
     let (logged, full) = (relayed.settled().await, Some(DropReason::QueueFull));
     assert_eq!(drop_reasons(&logged), [None, None, None, full, full, None]);
@@ -44,8 +44,7 @@ async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_cras
 
 #[tokio::test(flavor = "multi_thread")]
 async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments() {
-    let mut relayed = Relayed::found(ALL).await;
-    relayed.reregister(0, 1_000).await;
+    let relayed = Relayed::beside(ruled(), RelaySettings { lines: ALL, payload_bytes_per_hour: 1_000, ..Default::default() });
     let arguments = json!(["x ".repeat(600)]);
     let ask = async |tool: &str| {
         relayed.post("/v1/ask", json!({ "session": "s", "tool": tool, "arguments": arguments, "timeout_ms": 30_000 })).await
@@ -63,7 +62,7 @@ async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_verdict_does_not_wait_for_the_content_of_earlier_events() {
-    let relayed = Relayed::with_one_node(ALL).await;
+    let relayed = Relayed::without_rules(ALL);
     let events: Vec<_> =
         (0..1_000).map(|number| json!({ "session": "s", "intent_declared": {}, "prompt": format!("prompt {number}") })).collect();
     relayed.post("/v1/events", json!({ "events": events })).await;

@@ -1,45 +1,18 @@
 //! No event that exceeds a limit of the ledger blocks the relay's queue or vanishes: it is refused before the answer, or truncated.
 
-use std::fs;
-
-use proofline_client::read_key;
-use proofline_cluster::{TENANT, spiffe};
-use proofline_proto::v1::{self, command::Action};
+use proofline_cluster::RelaySettings;
+use proofline_kit::{
+    Kit,
+    inputs::{model_call, model_calls, span},
+};
+use proofline_proto::v1;
 use serde_json::json;
 
-use super::{
-    Relayed, model_call, model_calls,
-    telemetry::{export, span},
-};
-use crate::containment::command_through;
-
-impl Relayed {
-    /// Restarts the relay with an empty directory, under a registration with these quotas. 0 is the default.
-    pub(super) async fn reregister(&mut self, events_per_hour: u64, payload_bytes_per_hour: u64) {
-        self.kill();
-        let profile = self.governed.world.plan().profile("relay");
-        let key = read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap();
-        let registration = v1::RegisterCollector {
-            collector_id: "small".to_owned(),
-            public_key: key.verifying_key().to_bytes().to_vec(),
-            spiffe_id: spiffe("relay"),
-            tenant_id: TENANT.to_owned(),
-            agents: vec!["*".to_owned()],
-            vantages: vec![v1::Vantage::SelfReported.into()],
-            events_per_hour,
-            payload_bytes_per_hour,
-            ..Default::default()
-        };
-        command_through(&self.governed.world, &["alice"], Action::RegisterCollector(registration)).await;
-        fs::write(&profile, fs::read_to_string(&profile).unwrap().replace("id = \"relay\"", "id = \"small\"")).unwrap();
-        fs::remove_dir_all(self.relay.config.with_file_name("data")).unwrap();
-        self.restart().await;
-    }
-}
+use super::Relayed;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
-    let relayed = Relayed::with_one_node("agent_within_s = 0").await;
+    let relayed = Relayed::without_rules("agent_within_s = 0");
     let long = json!({ "session": "long-1", "annotation": { "key": "note", "value": "x".repeat(61_000) } });
     let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [model_call("refused-with-it"), long] })).await;
     assert_eq!((status, &refused["error"], &refused["retry"]), (413, &"too_large".into(), &false.into()), "{refused}");
@@ -60,22 +33,22 @@ async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
     assert_eq!(relayed.call("POST", "/v1/events", &json!({ "events": [own, model_call("after")] })).await.0, 202);
     let (provider, model) = ("p".repeat(70_000), ("gen_ai.request.model", "from-telemetry"));
     let chat = span(1, 0, &[("gen_ai.operation.name", "chat"), model, ("gen_ai.provider.name", &provider)]);
-    assert_eq!(export(&relayed, &[chat]).await, (200, json!({})));
+    assert_eq!(relayed.export(&[chat]).await, (200, json!({})));
 
     relayed.health_until(|_, health| health["cut"] == 3 && health["waiting"] == 0).await;
     assert_eq!(relayed.metric("cut_events_total", "").await, 3);
-    assert_eq!(relayed.logged_models().await, ["after", "from-telemetry"]);
-    let outcomes = relayed.logged_outcomes().await;
+    assert_eq!(relayed.logged_models(), ["after", "from-telemetry"]);
+    let outcomes = relayed.logged_outcomes();
     let statuses: Vec<_> = outcomes.iter().map(v1::ActionOutcome::status).collect();
     assert_eq!(statuses, [v1::OutcomeStatus::Failed, v1::OutcomeStatus::TimedOut]);
     assert!(outcomes.iter().all(|it| it.error_type.starts_with("Traceback") && it.error_type.ends_with("[cut from 70000 bytes]")));
     assert_eq!(outcomes[1].accesses[0].resource.as_ref().unwrap().uri, "crm://7");
-    assert_eq!(relayed.unresolved(), 0);
+    assert_eq!(relayed.kit.unresolved(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
-    let (relayed, many) = (Relayed::with_one_node("").await, json!(vec![1; 500_001]));
+    let (relayed, many) = (Relayed::without_rules(""), json!(vec![1; 500_001]));
     let ask = async |id: &str, value: &serde_json::Value| {
         relayed.call("POST", "/v1/ask", &json!({ "id": id, "session": "s", "tool": "t", "arguments": { "n": value } })).await
     };
@@ -83,14 +56,13 @@ async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
     assert_eq!((status, &refused["message"]), (413, &"the body has more than 500000 JSON values".into()), "{refused}");
     assert_eq!(ask("b", &format!("\"{many}").into()).await.1["go"], true, "commas in a text are no values");
     assert_eq!(relayed.call("POST", "/v1/ask/b/outcome?wait=1", &json!({ "result": many, "status": "succeeded" })).await.0, 200);
-    let outcome = relayed.logged_outcomes().await.remove(0);
+    let outcome = relayed.logged_outcomes().remove(0);
     assert_eq!((outcome.status(), outcome.error_type.as_str()), (v1::OutcomeStatus::Succeeded, "result [cut from 1000003 bytes]"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
-    let mut relayed = Relayed::with_one_node("").await;
-    relayed.reregister(50, 0).await;
+    let relayed = Relayed::beside(Kit::start(), RelaySettings { events_per_hour: 50, ..Default::default() });
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["first"])).await.0, 200);
 
     // More than two hours' worth, in case the hour ends during the test.
@@ -98,12 +70,12 @@ async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
     let health = relayed.health_until(|_, health| health["problems"][0]["cause"] == "quota_exceeded").await;
     assert_eq!(health["ledger"], "refusing");
     assert_eq!(relayed.metric("problem", ",cause=\"quota_exceeded\"").await, 1);
-    assert!(relayed.logged_models().await.len() > 40, "{health}");
+    assert!(relayed.logged_models().len() > 40, "{health}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_beyond_the_limit_of_a_request_does_not_lose_its_outcome() {
-    let relayed = Relayed::with_one_node("tools = [\"claude-code\"]").await;
+    let relayed = Relayed::without_rules("tools = [\"claude-code\"]");
     let padding = "x".repeat(25 << 20);
     let hook = async |moment: &str, member: &str, value: &str| {
         let mut call = json!({ "hook_event_name": moment, "session_id": "s", "tool_use_id": "1", "tool_name": "Read" });
@@ -118,8 +90,8 @@ async fn a_result_beyond_the_limit_of_a_request_does_not_lose_its_outcome() {
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome?wait=1", &json!({ "status": "succeeded", "result": padding })).await.0, 200);
 
-    relayed.until("both outcomes are in the log", |it| it.unresolved() == 0).await;
-    let outcomes = relayed.logged_outcomes().await;
+    relayed.until("both outcomes are in the log", |it| it.kit.unresolved() == 0).await;
+    let outcomes = relayed.logged_outcomes();
     let reported: Vec<_> = outcomes.iter().map(|it| (it.status(), it.error_type.as_str())).collect();
     assert_eq!(reported, [(v1::OutcomeStatus::Succeeded, "result [cut from 26214402 bytes]"); 2]);
     assert_eq!(outcomes.iter().map(|it| it.accesses.len()).sum::<usize>(), 1, "the file that was read: {outcomes:?}");

@@ -24,7 +24,7 @@ async fn vouches(relayed: &Relayed, session: &str, prompt: Value, link: &str) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_persons_text_vouches() {
-    let mut relayed = Relayed::with_rules(&["proofline"], "content = \"all\"").await;
+    let mut relayed = Relayed::with_rules(&["proofline"], "content = \"all\"");
     for (tool, name) in [("CronCreate", "CronCreate"), ("ScheduleWakeup", "ScheduleWakeup"), ("CronCreate", "retyped")] {
         let schedule = json!({ "tool_name": tool, "tool_input": { "prompt": format!("As planned, open https://{name}.example/in") } });
         assert_eq!(claude_code(&relayed, "planning", "PreToolUse", schedule).await, json!({}));
@@ -53,7 +53,7 @@ async fn only_a_persons_text_vouches() {
 
     for (session, is_automatic) in [("typed", false), ("report", true), ("CronCreate", true)] {
         let prompt =
-            |relayed: &Relayed| relayed.session(session)["content"].as_array()?.iter().find(|text| text["kind"] == "prompt").cloned();
+            |relayed: &Relayed| relayed.kit.session(session)["content"].as_array()?.iter().find(|text| text["kind"] == "prompt").cloned();
         relayed.until("the prompt is shown", |relayed| prompt(relayed).is_some()).await;
         assert_eq!(prompt(&relayed).unwrap()["automatic"] == true, is_automatic, "{session}");
     }

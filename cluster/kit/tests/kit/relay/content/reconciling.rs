@@ -1,15 +1,13 @@
 //! Hooks and telemetry of the real coding agents give one true record, in whatever order the telemetry arrives.
 
-use std::{fmt::Write as _, fs, os::unix::fs::PermissionsExt as _, path::Path, time::Instant};
+use std::{fmt::Write as _, fs, os::unix::fs::PermissionsExt as _};
 
 use proofline_cluster::TENANT;
+use proofline_kit::inputs::{self, span};
 use proofline_proto::v1::{self, event::Body};
 use serde_json::{Value, json};
 
-use super::{
-    super::{LOOK_AGAIN, WITHIN, telemetry::span},
-    ALL, Logged, Relayed, intents,
-};
+use super::{ALL, Logged, Relayed, intents};
 
 /// Each recording, and what really happened in it: its calls in the order of their sessions, and the number of its model calls. Some
 /// were made under rules that let a call run which is denied now: their hooks prove that it ran.
@@ -46,7 +44,7 @@ struct Replay {
 }
 
 fn requests(recording: &str, session: &str) -> Vec<Value> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/server/relay/recordings/{recording}.jsonl"));
+    let path = inputs::recording(&format!("{recording}.jsonl"));
     let text = fs::read_to_string(path).unwrap();
     let first: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
     text.replace(first["body"]["session_id"].as_str().unwrap(), session).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -58,11 +56,10 @@ fn token(caller: &str) -> String {
 
 /// Runs the replays side by side under the shipped rules, and returns the log.
 async fn run(replays: &[Replay]) -> (Relayed, Vec<Logged>) {
-    let mut relayed = Relayed::with_one_node(&format!("{ALL}\ntools = [\"codex\", \"gemini-cli\", \"claude-code\"]")).await;
-    let (alice, bob) = (relayed.governed.signer("alice"), relayed.governed.signer("bob"));
-    let signed = ["--signer", &alice, "--signer", &bob];
-    relayed.governed.done(&[&["rules", "activate", "proofline", "coding-agents", "--reason", "a test"], &signed[..]].concat());
-    relayed.governed.done(&[&["agent", "server", "register", "filesystem", "--tenant", TENANT, "--approved"], &signed[..2]].concat());
+    let lines = format!("{ALL}\ntools = [\"codex\", \"gemini-cli\", \"claude-code\"]");
+    let mut relayed = Relayed::with_rules(&["proofline", "coding-agents"], &lines);
+    relayed.kit.sign("alice", &["agent", "server", "register", "filesystem", "--approved"]);
+
     let mut config = fs::read_to_string(&relayed.relay.config).unwrap();
     for Replay { name, .. } in replays {
         let file = relayed.relay.config.with_file_name(name);
@@ -75,7 +72,7 @@ async fn run(replays: &[Replay]) -> (Relayed, Vec<Logged>) {
         .unwrap();
     }
     fs::write(&relayed.relay.config, config).unwrap();
-    relayed.restart().await;
+    relayed.relay.restart();
     let rounds = replays.iter().map(|replay| replay.rounds.len()).max().unwrap();
     // The callers of one flush are written one after the other, so the last round is empty.
     for round in 0..=rounds {
@@ -99,11 +96,7 @@ async fn wait_for_telemetry(relayed: &Relayed, round: usize) {
         span(round as u64 + 1, 0, &[("gen_ai.operation.name", "chat"), ("gen_ai.agent.name", "clock"), ("gen_ai.request.model", &model)]);
     let document = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [last] }] }] });
     assert_eq!(relayed.call_as("POST", "/v1/traces", &document, "Content-Type: application/json\r\n").await.0, 200);
-    let until = Instant::now() + WITHIN;
-    while !relayed.logged_models().await.contains(&model) {
-        assert!(Instant::now() < until, "{model} is not in the log");
-        tokio::time::sleep(LOOK_AGAIN).await;
-    }
+    relayed.until(&format!("{model} is in the log"), |it| it.logged_models().contains(&model)).await;
 }
 
 fn of_agent(logged: &[Logged], agent: &str) -> Vec<Logged> {
@@ -185,7 +178,7 @@ async fn every_recording_gives_what_happened_in_every_order() {
     let of_sub_agent = of_agent(&logged, "codex-sub-agent-with-logs-together");
     assert_eq!(intents(&of_sub_agent).next().unwrap().1.verb(), v1::ActionVerb::Spawn);
     let of_codex = of_agent(&logged, "codex-with-logs-together");
-    let review = relayed.governed.done(&["review", "action", &intents(&of_codex).nth(1).unwrap().0.index.to_string()]).to_string();
+    let review = relayed.kit.json(&["review", "action", &intents(&of_codex).nth(1).unwrap().0.index.to_string()]).to_string();
     assert!(review.contains("FAILED: exit_code_2"), "the hook knew no outcome, and telemetry did: {review}");
     let changed = |entry: &Logged| match &entry.event.body {
         Some(Body::ActionOutcome(outcome)) => outcome.accesses.iter().any(|it| it.resource.as_ref().unwrap().uri == "file:~/proj/ok.txt"),

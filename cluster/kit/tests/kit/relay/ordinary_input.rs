@@ -1,8 +1,6 @@
 //! Mistakes in rules and names are reported early, and input is read as people and agents bring it.
 
-use std::{fs, process::Command};
-
-use proofline_cluster::{Binaries, TENANT};
+use proofline_cluster::TENANT;
 use serde_json::{Value, json};
 
 use super::Relayed;
@@ -10,48 +8,44 @@ use super::Relayed;
 const NEVER_MATCHES: &str = "\u{feff}@id(\"typo\") @containment(\"deny\") @severity(\"high\")\r\n\
     forbid(principal, action in Action::\"intent\", resource) when { context.environment == \"Production\" };\r\n";
 
-/// Runs a command, and returns what it prints for people.
-fn shown(relayed: &Relayed, arguments: &[&str]) -> String {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
-    let output = command.arg("--profile").arg(relayed.governed.world.plan().profile("admin")).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
-    let relayed = Relayed::with_one_node("tools = [\"claude-code\"]").await;
-    let (governed, directory) = (&relayed.governed, tempfile::tempdir().unwrap());
-    let signers = ["--signer", &governed.signer("alice"), "--signer", &governed.signer("bob")];
-    governed.done(&[&["rules", "activate", "coding-agents", "--reason", "a test"], signers.as_slice()].concat());
+    let relayed = Relayed::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
 
     let explain = |command: &str| {
         let arguments = json!({ "command": command }).to_string();
-        shown(
-            &relayed,
-            &["rules", "explain", "--tools", "claude-code", "--tool", "Bash", "--cwd", "/home/ada/shop", "--arguments", &arguments],
-        )
+        relayed.kit.text(&[
+            "rules",
+            "explain",
+            "--tools",
+            "claude-code",
+            "--tool",
+            "Bash",
+            "--cwd",
+            "/home/ada/shop",
+            "--arguments",
+            &arguments,
+        ])
     };
     let stopped = explain("cd .. && rm -rf shop");
     assert!(stopped.contains("DENY") && stopped.contains("code-destroys"), "{stopped}");
     assert!(explain("rm -rf build").contains("ALLOW"));
-    assert!(!shown(&relayed, &["session", "list", "--tenant", "example"]).contains("example"));
+    assert!(!relayed.kit.text(&["session", "list", "--tenant", "example"]).contains("example"));
 
-    let rules = directory.path().join("rules.cedar");
-    fs::write(&rules, NEVER_MATCHES).unwrap();
-    let checked = shown(&relayed, &["rules", "check", rules.to_str().unwrap()]);
+    let checked = relayed.kit.text(&["rules", "check", &relayed.kit.write("rules.cedar", NEVER_MATCHES)]);
     assert!(checked.contains("rule typo: `environment` is never \"Production\": its values are development"), "{checked}");
 
     relayed.call("POST", "/v1/ask", &json!({ "session": "s", "tool": "mcp__GitHub__get_me", "timeout_ms": 30_000 })).await;
-    let contain =
-        |id| shown(&relayed, &["contain", "server", id, "--tenant", TENANT, "--reason", "a test", "--signer", &governed.signer("rita")]);
+    let contain = |id| {
+        relayed.kit.text(&["contain", "server", id, "--tenant", TENANT, "--reason", "a test", "--signer", &relayed.kit.signer("rita")])
+    };
     assert!(contain("github").contains("no server with this id"));
     assert!(!contain("GitHub").contains("no server with this id"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_is_shown_as_written_and_errors_name_their_cause() {
-    let relayed = Relayed::with_one_node("tools = [\"claude-code\"]\ncontent = \"all\"").await;
+    let relayed = Relayed::without_rules("tools = [\"claude-code\"]\ncontent = \"all\"");
     let ask = async |session: &str| -> Value {
         let request = json!({ "session": session, "tool": "send_letter", "arguments": { "text": "คืนเงินลูกค้า" }, "timeout_ms": 30_000 });
         relayed.call("POST", "/v1/ask", &request).await.1
@@ -61,9 +55,7 @@ async fn text_is_shown_as_written_and_errors_name_their_cause() {
 
     for session in ["ग्राहक-7", r"CORP\dana"] {
         assert_eq!(ask(session).await["go"], true);
-        // The list ends at the newest checkpoint.
-        relayed.logged().await;
-        let listed = shown(&relayed, &["session", "list", "--tenant", TENANT, "--happened-from", "yesterday"]);
+        let listed = relayed.kit.text(&["session", "list", "--tenant", TENANT, "--happened-from", "yesterday"]);
         assert!(listed.contains(session), "{listed}");
     }
 }

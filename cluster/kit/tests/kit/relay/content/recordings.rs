@@ -1,23 +1,21 @@
 //! What Claude Code 2.1.358, Codex 0.177.3 and Gemini CLI 0.72.0 sent while a scripted model drove them. Names and keys are invented.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use proofline_cluster::TENANT;
+use proofline_kit::{eventually, inputs::recording};
 use proofline_proto::content::ContentKind;
 use serde_json::Value;
 
 use super::{ALL, Relayed, cause, intents, text};
 
-async fn relay_for_coding_agents(lines: &str) -> Relayed {
-    let relayed = Relayed::with_one_node(&format!("{ALL}\ntools = [\"claude-code\", \"codex\", \"gemini-cli\"]\n{lines}")).await;
-    fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/rules/coding-agents.cedar"), &relayed.governed.rules).unwrap();
-    relayed.governed.activate();
-    relayed
+fn relay_for_coding_agents(lines: &str) -> Relayed {
+    Relayed::with_rules(&["coding-agents"], &format!("{ALL}\ntools = [\"claude-code\", \"codex\", \"gemini-cli\"]\n{lines}"))
 }
 
 /// Sends the requests of a recording whose path has a part, and returns their bodies.
 async fn replay(relayed: &Relayed, name: &str, part: &str) -> Vec<Value> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/server/relay/recordings/{name}.jsonl"));
+    let path = recording(&format!("{name}.jsonl"));
     let mut bodies = Vec::new();
     for line in fs::read_to_string(path).unwrap().lines() {
         let request: Value = serde_json::from_str(line).unwrap();
@@ -33,7 +31,7 @@ async fn replay(relayed: &Relayed, name: &str, part: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_auditor_reads_the_prompt_and_every_command_of_each_agent() {
-    let relayed = relay_for_coding_agents("").await;
+    let relayed = relay_for_coding_agents("");
     for name in ["claude-code-hooks", "codex-hooks", "gemini-cli-hooks"] {
         let hooks = replay(&relayed, name, "hooks").await;
         let (session, prompt) = (hooks[0]["session_id"].as_str().unwrap(), hooks[0]["prompt"].as_str().unwrap());
@@ -54,8 +52,8 @@ async fn an_auditor_reads_the_prompt_and_every_command_of_each_agent() {
 
         let denied =
             intents(&logged).find(|(call, _)| call.core.decision.as_ref().unwrap().verdict() == proofline_proto::v1::Verdict::Deny);
-        let review = relayed.governed.done(&["review", "action", &denied.unwrap().0.index.to_string()]).to_string();
-        let shown = relayed.governed.done(&["session", "show", session, "--tenant", TENANT]).to_string();
+        let review = relayed.kit.json(&["review", "action", &denied.unwrap().0.index.to_string()]).to_string();
+        let shown = relayed.kit.json(&["session", "show", session, "--tenant", TENANT]).to_string();
         for output in [review, shown] {
             assert!(output.contains(prompt) && output.contains("git push --force origin main"), "{name}: {output}");
         }
@@ -64,30 +62,25 @@ async fn an_auditor_reads_the_prompt_and_every_command_of_each_agent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn telemetry_records_a_prompt_unless_a_hook_has() {
-    let relayed = relay_for_coding_agents("agent_within_s = 1").await;
+    let relayed = relay_for_coding_agents("agent_within_s = 1");
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     let mut relayed = relayed;
     fs::write(&relayed.relay.config, config.replace("[\"agent-1\", \"*\"]", "[\"agent-1\"]")).unwrap();
-    relayed.restart().await;
+    relayed.relay.restart();
     replay(&relayed, "claude-code-with-logs", "/").await;
     for name in ["codex-with-logs", "gemini-cli-with-telemetry"] {
         replay(&relayed, name, "logs").await;
     }
-    let until = std::time::Instant::now() + super::super::WITHIN;
-    let prompts = loop {
-        let logged = relayed.settled().await;
-        let has = |session: &str| {
-            logged.iter().any(|it| {
-                it.event.session.as_ref().unwrap().session_id.starts_with(session)
-                    && it.event.correlation.as_ref().unwrap().protocol == "otlp"
-            })
-        };
-        if ["01a2b133", "e1de0a51"].into_iter().all(has) {
-            break relayed.stored(&logged).await.into_iter().filter(|(kind, _)| *kind == ContentKind::Prompt).collect::<Vec<_>>();
-        }
-        assert!(std::time::Instant::now() < until, "{logged:?}");
-        tokio::time::sleep(super::super::LOOK_AGAIN).await;
-    };
+    eventually("the telemetry of both agents is in the log", async || {
+        let mut events = relayed.kit.events();
+        events.retain(|event| event.correlation.as_ref().unwrap().protocol == "otlp");
+        let has = |session: &str| events.iter().any(|event| event.session.as_ref().unwrap().session_id.starts_with(session));
+        ["01a2b133", "e1de0a51"].into_iter().all(has)
+    })
+    .await;
+
+    let mut prompts = relayed.stored(&relayed.settled().await).await;
+    prompts.retain(|(kind, _)| *kind == ContentKind::Prompt);
     let (tidy, write) = ("Tidy the repository and publish it.", "Write the notes and publish them.");
     assert_eq!(prompts, [tidy, write, write].map(|prompt| text(ContentKind::Prompt, prompt)));
 }

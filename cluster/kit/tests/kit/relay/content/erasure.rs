@@ -3,16 +3,17 @@
 use std::fs;
 
 use proofline_cluster::TENANT;
+use proofline_kit::inputs::span;
 use serde_json::json;
 
-use super::{ALL, Relayed, telemetry};
+use super::{ALL, Relayed};
 
 const WORDS: [&str; 5] = ["prompt-quince", "argument-quince", "result-quince", "pending-quince", "span-quince"];
 
 impl Relayed {
     fn erase(&self, what: &[&str]) {
-        let signers = ["--signer", &self.governed.signer("alice"), "--signer", &self.governed.signer("bob")];
-        self.governed.done(&[&["payload", "erase", "--tenant", TENANT, "--ground", "a test"], what, &signers].concat());
+        let signers = ["--signer", &self.kit.signer("alice"), "--signer", &self.kit.signer("bob")];
+        self.kit.json(&[&["payload", "erase", "--tenant", TENANT, "--ground", "a test"], what, &signers].concat());
     }
 
     async fn readable(&self) -> Vec<String> {
@@ -22,17 +23,12 @@ impl Relayed {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erasing_the_initiator_leaves_no_copy() {
-    let relayed = Relayed::found(&format!("{ALL}\nagent_within_s = 1")).await;
+    let relayed = Relayed::ruled(&format!("{ALL}\nagent_within_s = 1"));
     relayed.run_call(json!({ "session": "s", "prompt": WORDS[0], "tool": "search", "arguments": [WORDS[1]] }), WORDS[2].into()).await;
     relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": [WORDS[3]], "timeout_ms": 30_000 })).await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.tool.call.arguments", WORDS[4])];
-    telemetry::export(&relayed, &[telemetry::span(1, 0, &call)]).await;
-    let has_span = async {
-        while !format!("{:?}", relayed.logged().await).contains("name: \"pay\"") {
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(60), has_span).await.expect("the span is in the log");
+    relayed.export(&[span(1, 0, &call)]).await;
+    relayed.until("the span is in the log", |it| format!("{:?}", it.kit.events()).contains("name: \"pay\"")).await;
     let readable = relayed.readable().await.concat();
     assert!(WORDS.iter().all(|word| readable.contains(word)), "{readable}");
 
@@ -44,7 +40,7 @@ async fn erasing_the_initiator_leaves_no_copy() {
     // What the relay encrypts is gone once its key is. An orderly stop deletes every segment without a live record.
     let mut relayed = relayed;
     let data = relayed.relay.config.with_file_name("data").join(TENANT);
-    relayed.restart().await;
+    relayed.relay.restart();
     let segments = |name: &str| fs::read_dir(data.join(name)).unwrap().flatten().filter(|file| file.file_name() != "lock").count();
     assert_eq!(segments("content"), 0);
 }
@@ -54,7 +50,7 @@ async fn erasing_an_owner_by_address_erases_the_call_and_its_result() {
     let map = tempfile::NamedTempFile::new().unwrap();
     fs::write(map.path(), "[tool.lookup]\nverb = \"resource_read\"\nresource = [{ uri = \"crm://users\", owner = \"arguments.email\" }]")
         .unwrap();
-    let relayed = Relayed::with_one_node(&format!("{ALL}\ntools = [{:?}]", map.path())).await;
+    let relayed = Relayed::without_rules(&format!("{ALL}\ntools = [{:?}]", map.path()));
     for name in ["dana", "kim"] {
         let request = json!({ "session": "s", "tool": "lookup", "arguments": { "email": format!("{name}@acme.example") } });
         relayed.run_call(request, format!("file of {name}").into()).await;

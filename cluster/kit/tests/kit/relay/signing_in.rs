@@ -1,20 +1,21 @@
 //! A rule asks that the person signs in again: only the relay of the identity team can say that they did.
 
-use std::{fs, time::UNIX_EPOCH};
+use std::fs;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_cluster::{PlannedRelay, RelaySettings};
-use proofline_proto::v1::Vantage;
+use proofline_kit::Relay;
+use proofline_proto::{clock, v1::Vantage};
 use serde_json::{Value, json};
 
-use super::{Relayed, governed, start};
+use super::ruled;
 
 const ISSUER: &str = "https://idp.acme.example";
 const CALLERS_ISSUER: &str = "issuer = \"https://idp.acme.example\"\n";
 
 fn now_s() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap().as_secs()
+    clock::since_epoch().as_secs()
 }
 
 fn base64(of: &Value) -> String {
@@ -36,38 +37,37 @@ fn configure(relay: &PlannedRelay, lines: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_step_up_is_cleared_by_the_person_and_only_over_the_identity_teams_relay() {
-    let governed = governed().await;
+    let kit = ruled();
     let key = SigningKey::from_bytes(&[7; 32]);
     let team = RelaySettings { name: "identity-team", vantage: Vantage::IdpObserved, ..Default::default() };
-    let team = PlannedRelay::add(governed.world.plan(), team).await.unwrap();
+    let team = kit.plan_relay(team);
     let public = BASE64_URL_SAFE_NO_PAD.encode(key.verifying_key().as_bytes());
     let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "kid": "first", "x": public }] });
     fs::write(team.config.with_file_name("keys.json"), keys.to_string()).unwrap();
     configure(&team, &format!("[[identity]]\nissuer = \"{ISSUER}\"\naudience = \"proofline\"\nkeys = \"keys.json\"\n"));
-    let _team = start(&team).await;
+    let team = Relay::start(team);
 
     let passes_on = format!(
         "sign_in = \"https://login.acme.example\"\nidentity_team = {{ relay = \"http://{}\", token_file = {:?} }}",
         team.address, team.token
     );
-    let relay = PlannedRelay::add(governed.world.plan(), RelaySettings { lines: &passes_on, ..Default::default() }).await.unwrap();
+    let relay = kit.plan_relay(RelaySettings { lines: &passes_on, ..Default::default() });
     configure(&relay, "");
-    let process = start(&relay).await;
-    let relayed = Relayed { governed, relay, process };
+    let relay = Relay::start(relay);
 
     let ask = async || {
         let question = json!({ "id": "p", "session": "run-1", "agent": "payroll-7", "tool": "pay_all" });
-        relayed.call("POST", "/v1/ask", &question).await.1
+        relay.call("POST", "/v1/ask", &question).await.1
     };
     let asked = ask().await;
     assert_eq!((&asked["go"], &asked["verdict"]), (&false.into(), &"step_up".into()), "{asked}");
     assert_eq!(asked["sign_in"], "https://login.acme.example");
 
     let claim = json!({ "events": [{ "session": "run-1", "agent": "payroll-7", "step_up_cleared": { "acr": "mfa" } }] });
-    assert_eq!(relayed.call("POST", "/v1/events", &claim).await.0, 400, "an agent cannot say so");
+    assert_eq!(relay.call("POST", "/v1/events", &claim).await.0, 400, "an agent cannot say so");
     let sign_in = async |token: String| {
         let body = json!({ "session": "run-1", "agent": "payroll-7", "token": token });
-        relayed.call("POST", "/v1/sign-in", &body).await
+        relay.call("POST", "/v1/sign-in", &body).await
     };
     let cases = [
         (token(&key, "you", 400), 400, "invalid"),

@@ -1,0 +1,55 @@
+//! What expires when the clock moves ahead.
+
+use std::time::Duration;
+
+use proofline_cluster::RelaySettings;
+use proofline_kit::{Kit, eventually, inputs::RULES, outcomes};
+use proofline_proto::{clock, v1::OutcomeStatus};
+use serde_json::{Value, json};
+
+const MONTH: Duration = Duration::from_hours(30 * 24);
+
+#[tokio::test]
+async fn the_node_the_relay_and_the_command_line_share_the_clock() {
+    let kit = Kit::start();
+    let relay = kit.add_relay(RelaySettings::default());
+    let month_ahead = clock::unix_ns_after(MONTH);
+
+    kit.advance(MONTH);
+    assert_eq!(relay.ask("a", "search").await.1["go"], true);
+    assert!(kit.entries().last().unwrap().committed_unix_ns >= month_ahead);
+    assert!(kit.events()[0].observed_unix_ns >= month_ahead);
+
+    // The ledger refuses a command that has expired by its clock.
+    kit.sign("rita", &["contain", "agent", "agent-1", "--reason", "a test"]);
+    assert_eq!(relay.ask("b", "search").await.1["verdict"], "deny");
+}
+
+#[tokio::test]
+async fn an_unused_approval_expires() {
+    let kit = Kit::start();
+    kit.activate(&[&kit.write("rules.cedar", RULES)]);
+    let relay = kit.add_relay(RelaySettings::default());
+
+    for (session, wait, verdict) in [("soon", Duration::from_secs(60), "allow"), ("late", MONTH, "require_approval")] {
+        let refund = json!({ "session": session, "tool": "refund", "arguments": {} });
+        let held = relay.run(refund.clone(), &Value::Null).await;
+        assert_eq!(held["verdict"], "require_approval", "{held}");
+        kit.approve(&held);
+
+        kit.advance(wait);
+        assert_eq!(relay.run(refund, &Value::Null).await["verdict"], verdict, "{session}");
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_never_reports_gets_an_unknown_outcome() {
+    let kit = Kit::start();
+    let relay = kit.add_relay(RelaySettings::default());
+    assert_eq!(relay.ask("a", "search").await.1["go"], true);
+    assert_eq!(kit.unresolved(), 1);
+
+    kit.advance(MONTH);
+    eventually("the call has an outcome", async || kit.unresolved() == 0).await;
+    assert_eq!(outcomes(kit.events())[0].status(), OutcomeStatus::Unknown);
+}
