@@ -5,6 +5,7 @@ import dataclasses
 import datetime
 import decimal
 import enum
+import functools
 import io
 import itertools
 import json
@@ -241,3 +242,142 @@ def test_an_older_relay_gets_the_digest_among_the_arguments(relay, monkeypatch):
 
     sent = [question["arguments"] for question in relay.questions]
     assert [sent.index(arguments) for arguments in sent] == [0, 0, 2, 3, 4]
+
+
+def pay(amount, to="customer-7", *more, **options):
+    return amount
+
+
+class Payer(Order):
+    def pay(self, to):
+        return self.amount
+
+    __call__ = pay
+
+
+def with_default(amount):
+    order = Order(amount)
+    return lambda to, order=order: None
+
+
+def with_class_attribute(amount):
+    return functools.partial(pay, type("Order", (), {"amount": decimal.Decimal(amount)})())
+
+
+def decorated(function):
+    return functools.wraps(function)(lambda to: function(to=to))
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda amount: Payer(amount).pay,
+        lambda amount: decorated(Payer(amount).pay),
+        lambda amount: functools.lru_cache(Payer(amount).pay),
+        lambda amount: functools.partial(Payer(amount).pay),
+        lambda amount: functools.partial(Payer.pay, Payer(amount)),
+        lambda amount: functools.partial(pay, amount),
+        lambda amount: functools.partial(pay, 1, "customer-8", amount),
+        lambda amount: functools.partial(pay, 1, fee=amount),
+        lambda amount: functools.partial(lambda to, order: None, order=Order(amount)),
+        lambda amount: [amount].count,
+        *(Payer, with_default, with_class_attribute),
+    ],
+)
+def test_what_a_callable_carries_is_bound(relay, make):
+    for amount in (10, 10, 99000):
+        guarded(tool="read", session="run-1", relay=relay.client())(make(amount))("customer-7")
+
+    first, again, other = (question["arguments_digest"] for question in relay.questions)
+    assert first == again != other
+
+
+def test_what_a_callable_carries_can_be_excluded(relay):
+    options = {"tool": "pay", "session": "run-1", "relay": relay.client()}
+
+    for name, function in {"self": Payer(threading.Lock()), "amount": functools.partial(pay, threading.Lock())}.items():
+        with pytest.raises(ApprovalNeeded, match=f"`{name}` cannot be encoded"):
+            guarded(**options)(function)("customer-7")
+        with pytest.raises(ApprovalNeeded):
+            guarded(exclude=[name], **options)(function)("customer-7")
+        assert "arguments_incomplete" not in relay.questions[-1]
+
+
+def test_a_sentinel_as_a_default_leaves_a_call_plain(relay):
+    missing = object()
+    guarded(tool="read", session="run-1", relay=relay.client())(lambda amount, to=missing, db=None: None)(10)
+
+    assert [name for name in relay.questions[0] if "arguments" in name] == ["arguments"]
+
+
+def test_credentials_and_nested_members_are_not_sent(relay):
+    client = Order(10)
+    vars(client).update(auth=("app", "hunter2"), api_key="hunter2", inner=Order("hunter2"), url="db://app:hunter2@db")
+    function = functools.partial(lambda amount, password, client: None, 99000, "hunter2")
+
+    guarded(tool="read", session="run-1", relay=relay.client())(function)(client)
+
+    sent = relay.questions[0]["arguments"]
+    assert (sent["amount"], sent["client"]["amount"]) == (99000, 10)
+    assert "hunter2" not in json.dumps(sent)
+
+
+def test_approvers_see_the_object_that_a_partial_holds(relay):
+    for order in (Order(10), {"amount": 10, "currency": "EUR"}):
+        guarded(tool="read", session="run-1", relay=relay.client())(functools.partial(lambda order: None, order))()
+
+        assert relay.questions[-1]["arguments"] == {"order": {"amount": 10, "currency": "EUR"}}
+
+
+class Dotted(dict):
+    __getattr__ = dict.__getitem__
+
+
+class Broken:
+    def __getattribute__(self, name):
+        raise KeyError(name)
+
+
+@dataclasses.dataclass
+class Job:
+    result: str = dataclasses.field(init=False)
+
+
+@pytest.mark.parametrize("make", [Dotted, Broken, Job])
+def test_no_error_escapes_from_reading_a_value(relay, make):
+    for wrap in (lambda value: value, Order, Box, lambda value: [value]):
+        value = wrap(make())
+        guard = guarded(tool="read", session="run-1", relay=relay.client())
+
+        assert guard(lambda order, default=value: "ran")(value) == "ran"
+
+
+def test_a_part_that_raises_is_incomplete_and_hides_no_other():
+    encoded = Encoding().apply({"order": {"amount": 10, "note": Broken()}})
+
+    assert (encoded.rendered, encoded.incomplete) == ({"order": {"amount": 10, "note": "<Broken>"}}, ["order"])
+
+
+@pytest.mark.parametrize("kind", [Order, Box])
+def test_objects_that_all_refer_to_each_other_are_encoded(kind):
+    def graph(last):
+        nodes = [kind(None) for _ in range(12)]
+        for node in nodes:
+            node.peers = list(nodes)
+        nodes[-1].last = last
+        return Encoding().apply({"order": nodes[0]}).members()["arguments_digest"]
+
+    assert graph(10) == graph(10) != graph(99000)
+
+
+def test_dictionaries_that_all_refer_to_each_other_are_shown_once():
+    rows = [{"id": index} for index in range(8)]
+    for row in rows:
+        row["peers"] = list(rows)
+
+    assert json.dumps(Encoding().apply(rows[0]).rendered).count('"id"') <= 2 * len(rows) ** 2
+
+
+def test_a_value_beyond_the_bounds_is_incomplete():
+    for value in ([0] * 50_001, bytes(64 * 1024 * 1024 + 1)):
+        assert Encoding().apply({"order": Order(value)}).incomplete == ["order"]

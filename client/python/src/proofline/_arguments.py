@@ -6,15 +6,21 @@ import dataclasses
 import datetime
 import decimal
 import enum
+import functools
 import inspect
 import pathlib
+import types
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 # Names the arguments that are defaults. A relay judges them like any other, and only the mock reads this header.
 DEFAULTS_HEADER = "Proofline-Defaults"
 
+CARRIED_PREFIX = "bound."
+
+_RECEIVERS = ("self", "cls")
+_BY_KEYWORD = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
 _DATA = (str, int, float, decimal.Decimal, enum.Enum, datetime.date, datetime.time, uuid.UUID, pathlib.PurePath)
 # What frameworks pass to a tool beside the model's arguments. It holds the whole conversation, and often secrets.
 _INJECTED = {("langgraph", "ToolRuntime"), ("langgraph", "Runtime"), ("agents", "RunContextWrapper")}
@@ -23,16 +29,50 @@ _INJECTED = {("langgraph", "ToolRuntime"), ("langgraph", "Runtime"), ("agents", 
 class Arguments(dict[str, Any]):
     """A call's arguments with their defaults. `defaults` names those that the caller omitted.
 
-    `hidden` has what an approval binds, and rules do not see: the object of a method.
+    An approval also binds `hidden`, which rules do not see: the object of a method, and defaults that are no data.
+    And it binds `preset`, of which they see a preview: the arguments of a `functools.partial`.
     """
 
     def __init__(
         self, given: Mapping[str, Any], defaults: Mapping[str, Any], hidden: Mapping[str, Any] | None = None
     ) -> None:
-        applied = {name: value for name, value in defaults.items() if name not in given and _is_data(value)}
+        omitted = {name: value for name, value in defaults.items() if name not in given and _has_state(value)}
+        applied = {name: value for name, value in omitted.items() if _is_readable_data(value)}
         super().__init__({**given, **applied})
         self.defaults = list(applied)
-        self.hidden = dict(hidden or {})
+        self.hidden = {**{name: value for name, value in omitted.items() if name not in applied}, **(hidden or {})}
+        self.preset: dict[str, Any] = {}
+
+    def add_carried(self, function: Callable[..., Any]) -> None:
+        """Add the values that a callable brings to each call. One whose name is taken gets a prefix."""
+        for own_name, value in carried(function):
+            name = own_name
+            while name in self or name in self.hidden or name in self.preset:
+                name = CARRIED_PREFIX + name
+            (self.hidden if own_name in _RECEIVERS else self.preset)[name] = value
+
+
+def carried(function: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the values that a callable passes beside those of its signature, through any decorators."""
+    if isinstance(function, functools.partial):
+        inner = inspect.signature(function.func)
+        for name, value in inner.bind_partial(*function.args, **function.keywords).arguments.items():
+            parameter = inner.parameters[name]
+            # The signature has these, as defaults.
+            is_default = name in function.keywords and parameter.kind in _BY_KEYWORD
+            if parameter.kind is inspect.Parameter.VAR_KEYWORD:
+                yield from value.items()
+            elif not is_default and not _is_injected(parameter, value):
+                yield name, value
+        yield from carried(function.func)
+    elif isinstance(function, (types.MethodType, types.BuiltinMethodType, types.MethodWrapperType)):
+        if not isinstance(function.__self__, (types.ModuleType, type(None))):
+            yield "self", function.__self__
+    elif isinstance(function, (types.FunctionType, functools._lru_cache_wrapper)):
+        if hasattr(function, "__wrapped__"):
+            yield from carried(function.__wrapped__)
+    elif not isinstance(function, type):
+        yield "self", function
 
 
 def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
@@ -43,7 +83,7 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
     hidden: dict[str, Any] = {}
     for name, parameter in bound.signature.parameters.items():
         if name not in bound.arguments:
-            defaults[name] = parameter.default
+            defaults[name] = None if _is_injected(parameter, parameter.default) else parameter.default
             continue
         value = bound.arguments[name]
         if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
@@ -55,7 +95,7 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
                 keywords = {name: value}
                 # This tells the call from one with a keyword of that name.
                 hidden[f"**{name}"] = True
-        elif name in ("self", "cls"):
+        elif name in _RECEIVERS:
             hidden[name] = value
         elif not _is_injected(parameter, value):
             named[name] = value
@@ -68,6 +108,18 @@ def with_schema_defaults(arguments: Any, properties: Mapping[str, Any]) -> Any:
         return arguments
     schemas = {name: schema for name, schema in properties.items() if isinstance(schema, Mapping)}
     return Arguments(arguments, {name: schema.get("default") for name, schema in schemas.items()})
+
+
+def _has_state(default: Any) -> bool:
+    """A bare sentinel, like `None`, only says that the argument is omitted."""
+    return default is not None and default is not inspect.Parameter.empty and type(default) is not object
+
+
+def _is_readable_data(default: Any) -> bool:
+    try:
+        return _is_data(default)
+    except Exception:
+        return False
 
 
 def _is_data(default: Any) -> bool:
@@ -86,4 +138,4 @@ def _is_data(default: Any) -> bool:
 def _is_injected(parameter: inspect.Parameter, value: Any) -> bool:
     if getattr(parameter.annotation, "__name__", parameter.annotation) == "RunnableConfig":
         return True
-    return any((kind.__module__.partition(".")[0], kind.__name__) in _INJECTED for kind in type(value).__mro__)
+    return any((str(kind.__module__).partition(".")[0], kind.__name__) in _INJECTED for kind in type(value).__mro__)

@@ -15,11 +15,13 @@ import types
 from collections.abc import Iterator
 from typing import Any
 
-VALUES_MAX = 250_000
+# The work that one digest may take. A larger value cannot be encoded.
+VALUES_MAX = 50_000
+BYTES_MAX = 64 * 1024 * 1024
 
-_SCALARS = (type(None), bool, float, complex, str)
+_SCALARS = (type(None), bool, float, complex)
 _TRUSTED = {
-    *("array", "builtins", "collections", "datetime", "decimal", "pathlib", "re", "types", "zoneinfo"),
+    *("array", "builtins", "collections", "_collections", "datetime", "decimal", "pathlib", "re", "types", "zoneinfo"),
     *("dateutil", "numpy", "pandas", "pydantic_core", "pytz"),
 }
 _POINTER_BYTES = struct.calcsize("P")
@@ -36,52 +38,64 @@ def digest(value: Any) -> str | None:
 
 
 class _Digester:
+    """Reads each object once, however many others refer to it."""
+
     def __init__(self) -> None:
-        self._count = 0
-        self._cycles = 0
-        # The depth of each value that is being digested, by its `id`.
-        self._open: dict[int, int] = {}
+        self._values = 0
+        self._bytes = 0
+        self._open: set[int] = set()
+        # A number for each value that one of its own parts refers to, by its `id`.
+        self._anchors: dict[int, int] = {}
         # Each value stays alive, so that no other gets its `id`.
         self._done: dict[int, tuple[Any, bytes]] = {}
 
     def digest(self, value: Any) -> bytes:
-        self._count += 1
-        if self._count > VALUES_MAX:
-            raise ValueError("the value is too large")
-
         kind = type(value)
         if kind in _SCALARS:
-            # `ascii` tells a surrogate pair from the character that it stands for.
-            return _hash(kind.__name__, ascii(value).encode())
+            return _hash(kind.__name__, repr(value).encode())
         if kind is int:
             return _hash("int", hex(value).encode())
-        if kind in (bytes, bytearray):
-            return _hash(kind.__name__, value)
-        if id(value) in self._open:
-            self._cycles += 1
-            return _hash("cycle", str(len(self._open) - self._open[id(value)]).encode())
         if id(value) in self._done:
             return self._done[id(value)][1]
+        if id(value) in self._open:
+            return _hash("cycle", b"%d" % self._anchors.setdefault(id(value), len(self._anchors)))
 
-        cycles = self._cycles
-        self._open[id(value)] = len(self._open)
-        found = _hash(_name(kind), b"".join(self._parts(value)))
-        del self._open[id(value)]
+        self._open.add(id(value))
+        found = _hash(_name(kind), self._content(value))
+        self._open.remove(id(value))
 
-        # The digest of a part of a cycle depends on where the cycle was entered.
-        if self._cycles == cycles:
+        if id(value) in self._anchors:
+            found = _hash(f"anchor {self._anchors[id(value)]}", found)
+        # Whether equal texts are one object is up to the interpreter, and must not decide what is too large.
+        if kind is not str:
             self._done[id(value)] = (value, found)
         return found
 
-    def _parts(self, value: Any) -> list[bytes]:
+    def _content(self, value: Any) -> bytes:
         kind = type(value)
-        if kind in (list, tuple):
-            return [self.digest(item) for item in value]
-        if kind in (set, frozenset):
-            return sorted(self.digest(item) for item in value)
+        if kind in (str, bytes, bytearray):
+            self._spend(size=len(value))
+            # This tells a surrogate pair from the character that it stands for.
+            return bytes(value.encode("utf-8", "surrogatepass") if kind is str else value)
+        if kind in (list, tuple, set, frozenset):
+            self._spend(values=len(value))
+            items = [self.digest(item) for item in value]
+            return b"".join(items if kind in (list, tuple) else sorted(items))
         if kind in (dict, types.MappingProxyType):
-            return sorted(self.digest(key) + self.digest(item) for key, item in value.items())
-        return [self.digest(_state(value))]
+            self._spend(values=len(value))
+            return b"".join(sorted(self.digest(key) + self.digest(item) for key, item in value.items()))
+
+        # Reading the state of an array copies it.
+        if _name(kind) == "numpy:ndarray" and value.nbytes > BYTES_MAX:
+            raise ValueError("the array is too large")
+        return self.digest(_state(value))
+
+    def _spend(self, values: int = 0, size: int = 0) -> None:
+        """Count the parts of a value before reading them, so that a long list is refused at once."""
+        self._values += values
+        self._bytes += size
+        if self._values > VALUES_MAX or self._bytes > BYTES_MAX:
+            raise ValueError("the value is too large")
 
 
 def _state(value: Any) -> Any:
@@ -89,7 +103,9 @@ def _state(value: Any) -> Any:
     kind = type(value)
     if issubclass(kind, enum.Enum):
         return value._name_, value._value_
-    if issubclass(kind, (type, types.FunctionType)):
+    if issubclass(kind, type):
+        return _global_name(value), class_attributes(value)
+    if kind is types.FunctionType:
         return _global_name(value)
     if kind is object:
         raise TypeError("a sentinel has only its identity")
@@ -100,12 +116,36 @@ def _state(value: Any) -> Any:
     slots = list(_slots(kind))
     if kind.__basicsize__ > _size_in_python(kind, base, len(slots)):
         raise TypeError("an extension module holds a part of its state")
-    return _base_state(base, value), attributes(value), [_slot_value(slot, value) for slot in slots]
+    own = [_slot_value(slot, value) for slot in slots]
+    return _base_state(base, value), class_attributes(kind), attributes(value), *own
 
 
 def attributes(value: Any) -> dict[str, Any]:
     """Return the `__dict__` of an object without running its code."""
     return dict(object.__getattribute__(value, "__dict__")) if type(value).__dictoffset__ else {}
+
+
+def slot_attributes(value: Any) -> dict[str, Any]:
+    """Return the slots of an object that are set, without running its code."""
+    return {slot.__name__: item for slot in _slots(type(value)) for item in _slot_value(slot, value)}
+
+
+def class_attributes(kind: type) -> dict[str, Any]:
+    """Return the data that a class and its ancestors hold, without their code and the interpreter's bookkeeping."""
+    if issubclass(kind, enum.Enum):
+        return {}
+    return {
+        name: item
+        for ancestor in reversed(kind.__mro__)
+        if not _is_trusted(ancestor)
+        for name, item in vars(ancestor).items()
+        if not (name.startswith("__") and name.endswith("__")) and name != "_abc_impl" and not _is_code(type(item))
+    }
+
+
+def _is_code(kind: type) -> bool:
+    """A descriptor that can be set may keep the values of its instances, unless it is one of Python's own."""
+    return hasattr(kind, "__get__") and (_is_trusted(kind) or not hasattr(kind, "__set__"))
 
 
 def _base_state(base: Any, value: Any) -> Any:

@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._arguments import Arguments
-from ._digest import attributes, digest
+from ._digest import digest
 from ._json import encodable
+from ._preview import Preview, label, text
 
 Encoders = Mapping[str, Callable[[Any], Any]]
 
@@ -22,11 +23,6 @@ WHOLE = "arguments"
 # The relay reads other integers as floats, and replaces surrogates.
 _EXACT_INTEGERS = range(-(2**63), 2**64)
 _SURROGATE = re.compile("[\ud800-\udfff]")
-_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
-# An object that would exceed one of these is shown as its text.
-_SHOWN_VALUES_MAX = 10_000
-_SHOWN_CHARACTERS_MAX = 256 * 1024
-_SHOWN_DEPTH_MAX = 32
 
 
 @dataclass(frozen=True)
@@ -45,19 +41,23 @@ class Encoding:
     def apply(self, arguments: Any) -> EncodedArguments:
         has_names = type(arguments) in (dict, Arguments) and all(map(_is_plain_text, arguments))
         shown = arguments if has_names else {WHOLE: arguments}
-        hidden = arguments.hidden if isinstance(arguments, Arguments) else {}
+        hidden = arguments.hidden if type(arguments) is Arguments else {}
+        preset = arguments.preset if type(arguments) is Arguments else {}
 
         rendered: dict[str, Any] = {}
         digests: dict[str, str | None] = {}
-        for name, given in {**hidden, **shown}.items():
+        for name, given in {**hidden, **preset, **shown}.items():
             if name in self.exclude:
                 continue
             value = self.encode[name](given) if name in self.encode else given
-            is_shown = name in shown or name in self.encode
-            if not (is_shown and _is_plain(value)):
+            if name not in shown and name not in self.encode:
                 digests[name] = digest(value)
-            if is_shown:
-                rendered[name] = _render(value) if digests.get(name) else encodable(value)
+                if name in preset:
+                    rendered[name], digests[name] = _render_preset(name, value, digests[name])
+            elif _is_plain_json(value):
+                rendered[name] = encodable(value)
+            else:
+                rendered[name], digests[name] = _render(value, digest(value))
 
         return EncodedArguments(rendered if has_names else rendered.get(WHOLE, {}), digests)
 
@@ -94,8 +94,16 @@ class EncodedArguments:
         return {**{name: json.dumps(value) for name, value in named.items()}, **self.digests}
 
 
-def _is_plain(value: Any, ancestors: tuple[int, ...] = ()) -> bool:
+def _is_plain_json(value: Any) -> bool:
     """Return whether the relay gets exactly this value from its JSON."""
+    try:
+        return _is_plain(value, ())
+    except Exception:
+        # It is nested too deeply, or another thread is changing it.
+        return False
+
+
+def _is_plain(value: Any, ancestors: tuple[int, ...]) -> bool:
     kind = type(value)
     if kind in (list, dict):
         if id(value) in ancestors or (kind is dict and not all(map(_is_plain_text, value))):
@@ -113,55 +121,21 @@ def _is_plain_text(value: Any) -> bool:
     return type(value) is str and not _SURROGATE.search(value)
 
 
-class _TooLarge(Exception):
-    pass
+def _render(value: Any, found: str | None) -> tuple[Any, str | None]:
+    """Return the JSON form of a value, and its digest unless a part of it raises when it is read."""
+    unreadable = []
+
+    def on_error(part: Any) -> str:
+        unreadable.append(part)
+        return label(part)
+
+    # What cannot be encoded is often a client, and no approver gets to see it.
+    rendered = encodable(value, Preview().of if found else text, on_error)
+    return rendered, None if unreadable else found
 
 
-def _render(value: Any) -> Any:
-    """Return the JSON form of a value, with the cells of its tables and the public attributes of its objects."""
-    count = 0
-
-    def expand(unknown: Any, depth: int) -> Any:
-        nonlocal count
-        count += 1
-        if count > _SHOWN_VALUES_MAX or depth > _SHOWN_DEPTH_MAX:
-            raise _TooLarge
-        return _cells(unknown) or _public_attributes(unknown) or _text(unknown, depth)
-
+def _render_preset(name: str, value: Any, found: str | None) -> tuple[Any, str | None]:
     try:
-        rendered = encodable(value, expand)
-        if not count or len(json.dumps(rendered)) <= _SHOWN_CHARACTERS_MAX:
-            return rendered
-    except _TooLarge:
-        pass
-    return encodable(value, _text)
-
-
-def _cells(value: Any) -> Any:
-    """The text of a long table leaves out its middle."""
-    library = type(value).__module__.partition(".")[0]
-    if library not in ("numpy", "pandas") or not getattr(value, "ndim", 0) or value.size > _SHOWN_VALUES_MAX:
-        return None
-    if hasattr(value, "columns"):
-        return value.to_dict("list") if value.columns.is_unique else value.to_numpy().tolist()
-    return value.tolist()
-
-
-def _public_attributes(value: Any) -> dict[str, Any] | None:
-    """A class with its own `__str__` has chosen its form, and tool maps may read that."""
-    kind: Any = type(value)
-    if kind.__str__ is not object.__str__ or callable(value) or kind.__module__.startswith(("numpy", "pandas")):
-        return None
-
-    found: dict[str, Any] = {}
-    for ancestor in reversed(kind.__mro__):
-        found.update((name, item) for name, item in vars(ancestor).items() if _is_plain(item))
-        slots = (name for name in getattr(ancestor, "__slots__", ()) if not name.startswith("_"))
-        found.update((name, getattr(value, name)) for name in slots if hasattr(value, name))
-    found.update(attributes(value))
-    return {name: item for name, item in found.items() if not name.startswith("_")}
-
-
-def _text(value: Any, _depth: int) -> str:
-    """An address in memory differs between equal values."""
-    return _ADDRESS.sub("", str(value))
+        return Preview().of_preset(name, value) if found else label(value), found
+    except Exception:
+        return label(value), None

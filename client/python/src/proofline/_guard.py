@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
-from ._arguments import bound_arguments
+from ._arguments import CARRIED_PREFIX, bound_arguments, carried
 from ._context import Id
 from ._encoding import Encoding
 from ._generators import reporting, reporting_async
@@ -36,10 +36,11 @@ def guarded(
     def guard(function: Function) -> Function:
         signature = inspect.signature(function)
         name = tool or function.__name__
-        _check_names(signature, Encoding.of(options.get("exclude", ()), options.get("encode")))
+        _check_names(function, signature, Encoding.of(options.get("exclude", ()), options.get("encode")))
 
         def asking(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Permit]:
             arguments = bound_arguments(signature.bind(*args, **kwargs))
+            arguments.add_carried(function)
             run = session() if callable(session) else session
             asked = prompt() if callable(prompt) else prompt
             return functools.partial((relay or shared()).ask, name, arguments, session=run, prompt=asked, **options)
@@ -84,9 +85,10 @@ def guarded(
     return guard
 
 
-def _check_names(signature: inspect.Signature, encoding: Encoding) -> None:
+def _check_names(function: Callable[..., Any], signature: inspect.Signature, encoding: Encoding) -> None:
     if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in signature.parameters.values()):
         return
+    known = {*signature.parameters, *(name for name, _ in carried(function))}
     for name in (*encoding.exclude, *encoding.encode):
-        if name not in signature.parameters:
+        if name.rpartition(CARRIED_PREFIX)[2] not in known:
             raise TypeError(f"`exclude` or `encode` names {name!r}, which is no parameter of the function")

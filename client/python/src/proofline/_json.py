@@ -12,26 +12,40 @@ from typing import Any
 CYCLE = "<cycle>"
 
 
-def encodable(value: Any, convert: Callable[[Any, int], Any] | None = None, ancestors: tuple[int, ...] = ()) -> Any:
+def encodable(value: Any, convert: Callable[[Any], Any] = str, on_error: Callable[[Any], Any] | None = None) -> Any:
     """Return a value as JSON can hold it. Models and data classes become objects.
 
-    Anything unknown becomes its `str()`, or what `convert` returns for it and its depth.
+    `convert` gives the JSON form of anything unknown, and `on_error` that of a part that raises when it is read.
     """
-    if id(value) in ancestors:
-        return CYCLE
+    ancestors: dict[int, Any] = {}
+    # What holds a cycle is written once: there are too many paths through objects that all refer to each other.
+    cyclic: dict[int, Any] = {}
 
-    plain = _unwrapped(value)
-    if plain is None or isinstance(plain, (str, int)) or (isinstance(plain, float) and math.isfinite(plain)):
-        return plain
+    def visit(part: Any) -> Any:
+        if id(part) in ancestors or id(part) in cyclic:
+            cyclic.update(ancestors)
+            return CYCLE
 
-    within = (*ancestors, id(value))
-    if isinstance(plain, Mapping):
-        return {_key(key): encodable(item, convert, within) for key, item in plain.items()}
-    if isinstance(plain, (list, tuple)):
-        return [encodable(item, convert, within) for item in plain]
-    if isinstance(plain, (datetime.date, datetime.time)):
-        return plain.isoformat()
-    return str(plain) if convert is None else encodable(convert(plain, len(ancestors)), convert, within)
+        ancestors[id(part)] = part
+        try:
+            return form(_unwrapped(part))
+        except Exception:
+            if on_error is None:
+                raise
+            return on_error(part)
+        finally:
+            del ancestors[id(part)]
+
+    def form(plain: Any) -> Any:
+        if plain is None or isinstance(plain, (str, int)) or (isinstance(plain, float) and math.isfinite(plain)):
+            return plain
+        if isinstance(plain, Mapping):
+            return {_key(key): visit(item) for key, item in plain.items()}
+        if isinstance(plain, (list, tuple)):
+            return [visit(item) for item in plain]
+        return plain.isoformat() if isinstance(plain, (datetime.date, datetime.time)) else convert(plain)
+
+    return visit(value)
 
 
 def encodable_result(value: Any) -> Any:
@@ -45,12 +59,21 @@ def encodable_result(value: Any) -> Any:
 def _unwrapped(value: Any) -> Any:
     if isinstance(value, enum.Enum):
         return value.value
-    if hasattr(value, "model_dump") and not isinstance(value, type):
+    if _is_model(value):
         return _dumped(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        names = (field.name for field in dataclasses.fields(value))
+        return {name: getattr(value, name) for name in names if hasattr(value, name)}
     # The same call must have the same form in every process.
     return sorted(value, key=repr) if isinstance(value, (set, frozenset)) else value
+
+
+def _is_model(value: Any) -> bool:
+    try:
+        return callable(getattr(value, "model_dump", None)) and not isinstance(value, type)
+    except Exception:
+        # A `__getattr__` that looks names up in a dictionary raises `KeyError`.
+        return False
 
 
 def _key(key: Any) -> str | int:
