@@ -1,47 +1,104 @@
 /** Digests the whole state of a value, so that two different values never share an approval. */
 
 import { createHash } from "node:crypto";
-import { types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 
-const VALUES_MAX = 250_000;
+/** The work that one digest may take. A larger value cannot be encoded. */
+export interface Limits {
+  readonly values: number;
+  readonly bytes: number;
+}
+
+const LIMITS: Limits = { values: 50_000, bytes: 64 * 1024 * 1024 };
 const BUILT_IN = /^function (\w+)\(\) \{\s*\[native code\]\s*\}$/;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+const builtInNames = new WeakMap<object, string | undefined>();
 
 /** Returns the digest of a value, or `undefined` if a part of it cannot be read, as of a connection or a function. */
-export function digest(value: unknown): string | undefined {
-  const hash = createHash("sha256");
-  const ancestors: object[] = [];
-  let count = 0;
-
-  const add = (part: unknown): void => {
-    count += 1;
-    if (count > VALUES_MAX) throw new RangeError("the value is too large");
-    if (typeof part !== "object" || part === null) {
-      hash.update(`${typeof part} ${primitive(part)}\n`);
-    } else if (ancestors.includes(part)) {
-      hash.update(`cycle ${String(ancestors.indexOf(part))}\n`);
-    } else {
-      const parts = [...internalState(part), ...properties(part)];
-      hash.update(`parts ${String(parts.length)}\n`);
-      ancestors.push(part);
-      parts.forEach(add);
-      ancestors.pop();
-    }
-  };
-
+export function digest(value: unknown, limits = LIMITS): string | undefined {
   try {
-    add(value);
-  } catch (error) {
-    if (error instanceof TypeError || error instanceof RangeError) return undefined;
-    throw error;
+    return new Digester(limits).digest(value);
+  } catch {
+    return undefined;
   }
-  return hash.digest("hex");
 }
 
 /** Returns the name of an object's class if the language has it, also in another realm. An object without a class is an `Object`. */
 export function builtInClass(value: object): string | undefined {
   if (types.isProxy(value)) return undefined;
   const prototype = Object.getPrototypeOf(value) as object | null;
-  return prototype === null ? "Object" : BUILT_IN.exec(constructorSource(prototype))?.[1];
+  if (prototype === null) return "Object";
+
+  if (!builtInNames.has(prototype)) builtInNames.set(prototype, BUILT_IN.exec(constructorSource(prototype))?.[1]);
+  return builtInNames.get(prototype);
+}
+
+/** Returns whether UTF-8 can hold a text. */
+export function isWellFormed(text: string): boolean {
+  return !LONE_SURROGATE.test(text);
+}
+
+/** Reads each object once. A later reference to it is its number. */
+class Digester {
+  readonly #hash = createHash("sha256");
+  readonly #seen = new Map<object, number>();
+  readonly #left: { values: number; bytes: number };
+  /** What is not hashed yet: one update for each part would take most of the time. */
+  #pending = "";
+
+  constructor(limits: Limits) {
+    this.#left = { ...limits };
+  }
+
+  digest(value: unknown): string {
+    this.#add(value);
+    return this.#hash.update(this.#pending).digest("hex");
+  }
+
+  #add(part: unknown): void {
+    if (typeof part === "string") this.#spend(0, part.length);
+
+    if (typeof part === "string" && isWellFormed(part)) {
+      this.#pending += `text ${String(part.length)} ${part}\n`;
+    } else if (typeof part !== "object" || part === null) {
+      this.#pending += `${typeof part} ${primitive(part)}\n`;
+    } else if (this.#seen.has(part)) {
+      this.#pending += `seen ${String(this.#seen.get(part))}\n`;
+    } else {
+      this.#seen.set(part, this.#seen.size);
+      this.#addObject(part);
+    }
+  }
+
+  #addObject(value: object): void {
+    if (types.isProxy(value)) throw new TypeError("a proxy may answer differently each time");
+
+    // Before anything is read, so that a long list is refused at once.
+    const items = Array.isArray(value) ? value.length : 0;
+    const entries = types.isMap(value) || types.isSet(value) ? value.size : 0;
+    if (entries > this.#left.values) throw new RangeError("the value is too large");
+    this.#spend(items, types.isArrayBuffer(value) || types.isArrayBufferView(value) ? value.byteLength : 0);
+
+    const [kind, state] = internalState(value);
+    const keys = ownKeys(value);
+    this.#spend(Math.max(0, keys.length - items), 0);
+    this.#pending += `object ${kind} ${String(keys.length)}\n`;
+    this.#add(state);
+
+    for (const key of keys) {
+      const property = Object.getOwnPropertyDescriptor(value, key);
+      if (property === undefined || !("value" in property)) throw new TypeError("a getter may answer differently each time");
+      this.#pending += property.enumerable ? "+" : "-";
+      this.#add(key);
+      this.#add(property.value);
+    }
+  }
+
+  #spend(values: number, bytes: number): void {
+    this.#left.values -= values;
+    this.#left.bytes -= bytes;
+    if (this.#left.values < 0 || this.#left.bytes < 0) throw new RangeError("the value is too large");
+  }
 }
 
 function primitive(value: unknown): string {
@@ -57,8 +114,6 @@ function primitive(value: unknown): string {
 
 /** Returns an object's class, and what it holds besides its properties, in one part each. */
 function internalState(value: object): [kind: string, state: unknown] {
-  if (types.isProxy(value)) throw new TypeError("a proxy may answer differently each time");
-
   const prototype = Object.getPrototypeOf(value) as object | null;
   if (prototype === Buffer.prototype) return ["Buffer", bytes(value as Buffer)];
   if (prototype === URL.prototype) return ["URL", (value as URL).href];
@@ -91,17 +146,17 @@ function constructorSource(prototype: object): string {
   return typeof constructor === "function" && constructor.prototype === prototype ? Function.prototype.toString.call(constructor) : "";
 }
 
-/** Returns the key of each own property, whether it is enumerable, and its value. Their order does not matter. */
-function properties(value: object): unknown[] {
-  // Node.js keeps the state of a URL under symbols, and the elements of a typed array are its bytes.
-  const keys = value instanceof URL || value instanceof URLSearchParams ? Object.keys(value) : Reflect.ownKeys(value);
-  const named = keys.slice(types.isTypedArray(value) ? value.length : 0).sort((one, other) => (primitive(one) < primitive(other) ? -1 : 1));
+/** Returns the keys of an object's own properties, in an order that does not depend on how it was built. */
+function ownKeys(value: object): (string | symbol)[] {
+  // Listing the keys of a typed array makes a string for each of its elements.
+  if (types.isTypedArray(value)) {
+    if (!isDeepStrictEqual(value, value.subarray())) throw new TypeError("binary data has properties of its own");
+    return [];
+  }
 
-  return named.flatMap((key): unknown[] => {
-    const property = Object.getOwnPropertyDescriptor(value, key);
-    if (property === undefined || !("value" in property)) throw new TypeError("a getter may answer differently each time");
-    return [key, property.enumerable, property.value];
-  });
+  // Node.js keeps the state of a URL under symbols.
+  const keys = value instanceof URL || value instanceof URLSearchParams ? Object.keys(value) : Reflect.ownKeys(value);
+  return Array.isArray(value) ? keys : keys.sort((one, other) => (String(one) < String(other) ? -1 : 1));
 }
 
 function bytes({ buffer, byteOffset, byteLength }: ArrayBufferView): string {

@@ -1,9 +1,10 @@
 /** Encodes the arguments of a call twice: as JSON for rules and approvers, and as a digest of what JSON loses. */
 
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { types } from "node:util";
 
-import { builtInClass, digest } from "./digest.js";
+import { builtInClass, digest, isWellFormed, type Limits } from "./digest.js";
+import { label, preview, previewForm } from "./preview.js";
 
 /**
  * What to do with parameters that cannot be encoded, such as a connection. A call that has one never runs on an approval.
@@ -24,18 +25,27 @@ export class ParameterList {
 
 type Parameter = readonly [name: string, value: unknown];
 
+interface EncodedParameter {
+  readonly name: string;
+  readonly shown: unknown;
+  /** Whether `shown` is the whole value. */
+  readonly isPlain: boolean;
+  /** The text of plain JSON, or else a digest. Absent if the value cannot be encoded. */
+  readonly identity: string | undefined;
+}
+
 const FIRST = "$0";
 const RENDERED_VALUES_MAX = 1_000_000;
 const RENDERED_BYTES_MAX = 65_536;
-const LONE_SURROGATE = /\p{Surrogate}/u;
+/** `rows.map` passes the whole list to each call, so the work for one further parameter is multiplied by its length. */
+const FURTHER_LIMITS: Limits = { values: 5_000, bytes: 16 * 1024 * 1024 };
 
 /** The arguments of a call, as they were at one moment. */
 export class EncodedArguments {
   readonly #rendered: unknown;
   /** Absent if the arguments are plain JSON, or incomplete. */
   readonly #digest: string | undefined;
-  /** The digest of each parameter, or its text if all are plain JSON. */
-  readonly #identities: readonly (readonly [name: string, identity: string | undefined])[];
+  readonly #parameters: readonly EncodedParameter[];
 
   constructor(given: unknown, options: EncodingOptions) {
     if (typeof options.exclude === "string") throw new TypeError("`exclude` takes a list of names");
@@ -43,29 +53,30 @@ export class EncodedArguments {
     const values = given instanceof ParameterList ? given.values : [given];
     const positional = select(values.map((value, position) => [`$${String(position)}`, value]), options);
     const first = positional.find(([name]) => name === FIRST);
-    const others = positional.filter((parameter) => parameter !== first);
     const members = first && hasNames(first[1]) ? select(Object.entries(first[1]), options) : undefined;
-    const parameters = members ? [...members, ...others] : positional;
+    const leading = (members ?? (first ? [first] : [])).map(encodeLeading);
+    const further = positional.filter((parameter) => parameter !== first).map(encodeFurther);
+    this.#parameters = [...leading, ...further];
 
     // Tool maps read the members of the first parameter, however many follow it.
-    const shown = members ? Object.fromEntries(members.map(([name, value]) => [name, render(value)])) : render(first?.[1]);
-    const shownOthers = Object.fromEntries(others.map(([name, value]) => [name, renderOther(value)]));
-    if (others.length > 0) this.#rendered = { ...(isRecord(shown) ? shown : { [FIRST]: shown }), ...shownOthers };
+    const shown = members ? byName(leading) : leading[0]?.shown;
+    if (further.length > 0) this.#rendered = { ...(isRecord(shown) ? shown : { [FIRST]: shown }), ...byName(further) };
     else this.#rendered = given instanceof ParameterList || !first ? (shown ?? {}) : shown;
 
-    // `ask` without arguments says that they are unknown.
-    const isPlain = given === undefined || (others.length === 0 && parameters.every(([, value]) => isPlainJson(value)));
-    this.#identities = parameters.map(([name, value]) => [name, isPlain ? JSON.stringify([value]) : digest(value)]);
-
-    // A function's `null` is rendered as `{}`.
-    const isExact = isPlain && !(given instanceof ParameterList && values[0] === null);
-    const identities = this.#identities.map((identity) => JSON.stringify(identity)).sort();
-    this.#digest = isExact || this.incomplete.length > 0 ? undefined : digest([values.length, members?.length, identities]);
+    // `ask` without arguments says that they are unknown, and a function that gets nothing or `null` is sent `{}`.
+    const isEmpty = given instanceof ParameterList && (values.length === 0 || values[0] === null);
+    const isExact = given === undefined || (!isEmpty && this.#parameters.every(({ isPlain }) => isPlain));
+    // The relay binds plain JSON itself, unless `$1` or `$digest` replaces a member of that name.
+    const identities = this.#parameters
+      .map(({ name, isPlain, identity }) => JSON.stringify([name, isPlain && !name.startsWith("$") ? null : identity]))
+      .sort();
+    const whole = JSON.stringify([values.length, members?.length, isEmpty, identities]);
+    this.#digest = isExact || this.incomplete.length > 0 ? undefined : createHash("sha256").update(whole).digest("hex");
   }
 
   /** The parameters that cannot be encoded. */
   get incomplete(): string[] {
-    return this.#identities.filter(([, identity]) => identity === undefined).map(([name]) => name);
+    return this.#parameters.filter(({ identity }) => identity === undefined).map(({ name }) => name);
   }
 
   /** Returns the members of an authorization request. */
@@ -82,8 +93,8 @@ export class EncodedArguments {
   /** Returns the parameters that have another value in `later`. */
   changedIn(later: EncodedArguments): string[] {
     const missingIn = (one: EncodedArguments, other: EncodedArguments): string[] => {
-      const known = new Set(other.#identities.map((identity) => JSON.stringify(identity)));
-      return one.#identities.filter((identity) => !known.has(JSON.stringify(identity))).map(([name]) => name);
+      const known = new Set(other.#parameters.map(({ name, identity }) => JSON.stringify([name, identity])));
+      return one.#parameters.filter(({ name, identity }) => !known.has(JSON.stringify([name, identity]))).map(({ name }) => name);
     };
     return [...new Set([...missingIn(this, later), ...missingIn(later, this)])];
   }
@@ -95,9 +106,32 @@ function select(parameters: Parameter[], { exclude = [], encode = {} }: Encoding
     .map(([name, value]) => [name, Object.hasOwn(encode, name) ? encode[name]?.(value as never) : value]);
 }
 
+/** Encodes the first parameter, or one of its members. */
+function encodeLeading([name, value]: Parameter): EncodedParameter {
+  const [shown, isReadable] = render(name, value);
+  const isPlain = isReadable && isPlainJson(value);
+  return { name, shown, isPlain, identity: isPlain ? JSON.stringify([value]) : isReadable ? digest(value) : undefined };
+}
+
+function encodeFurther([name, value]: Parameter): EncodedParameter {
+  const identity = digest(value, FURTHER_LIMITS);
+  try {
+    // An instance that cannot be encoded is often a client or a request.
+    const isOpaque = identity === undefined && builtInClass(Object(value) as object) === undefined;
+    return { name, shown: isOpaque ? label(value) : preview(value), isPlain: false, identity };
+  } catch {
+    return { name, shown: label(value), isPlain: false, identity: undefined };
+  }
+}
+
+function byName(parameters: readonly EncodedParameter[]): Record<string, unknown> {
+  return Object.fromEntries(parameters.map(({ name, shown }) => [name, shown]));
+}
+
 /** Returns whether a value is an object that `Object.entries` lists completely. */
 function hasNames(value: unknown): value is object {
-  if (!isRecord(value) || builtInClass(value) !== "Object" || typeof value["toJSON"] === "function") return false;
+  if (types.isProxy(value) || !isRecord(value) || builtInClass(value) !== "Object") return false;
+  if (typeof Object.getOwnPropertyDescriptor(value, "toJSON")?.value === "function") return false;
   return Reflect.ownKeys(value).every((key) => isPlainProperty(value, key));
 }
 
@@ -112,7 +146,7 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 
 /** Returns whether the relay gets exactly this value from its JSON. */
 function isPlainJson(value: unknown, ancestors: readonly unknown[] = []): boolean {
-  if (typeof value === "string") return !LONE_SURROGATE.test(value);
+  if (typeof value === "string") return isWellFormed(value);
   if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
   if (typeof value !== "object" || value === null) return value === null || typeof value === "boolean";
   if (ancestors.includes(value) || !(isPlainArray(value) || hasNames(value))) return false;
@@ -127,52 +161,67 @@ function isPlainArray(value: object): boolean {
   return keys.length === value.length + 1 && keys.slice(0, -1).every((key, index) => key === String(index) && isPlainProperty(value, key));
 }
 
-/** A later parameter that cannot be encoded is often a client or a request, whose members hold secrets. */
-function renderOther(value: unknown): unknown {
-  return digest(value) === undefined ? label(value) : render(value);
-}
-
-/** Returns a copy of a value as JSON can hold it. */
-function render(value: unknown): unknown {
-  const ancestors: { readonly given: unknown; readonly rendered: unknown }[] = [];
-  // An instance with a cycle in it is shown once: the parts of a connection refer to each other in many ways.
-  const opaque = new Set<unknown>();
+/** Returns a copy of a value as JSON can hold it, and whether all of it could be read. A part that throws is a label. */
+function render(name: string, value: unknown): [shown: unknown, isReadable: boolean] {
+  const ancestors = new Set<unknown>();
+  // What holds a cycle is shown once: there are too many paths through objects that all refer to each other.
+  const cyclic = new Set<unknown>();
   let count = 0;
+  let isReadable = true;
 
-  function replace(this: unknown, _: string, given: unknown): unknown {
+  const visit = (holder: object, key: string): unknown => {
     count += 1;
-    if (count > RENDERED_VALUES_MAX) throw new RangeError(`an argument has more than ${String(RENDERED_VALUES_MAX)} values`);
-    if (typeof given === "bigint" || (typeof given === "number" && !Number.isFinite(given))) return String(given);
-    if (typeof given !== "object" || given === null) return given;
+    if (count > RENDERED_VALUES_MAX) return undefined;
 
-    while (ancestors.length > 0 && ancestors.at(-1)?.rendered !== this) ancestors.pop();
-    if (ancestors.some((ancestor) => ancestor.given === given)) {
-      ancestors.filter((ancestor) => builtInClass(ancestor.given as object) === undefined).forEach((ancestor) => opaque.add(ancestor.given));
-      return "[cycle]";
+    let part: unknown;
+    try {
+      part = Reflect.get(holder, key);
+      if (!ancestors.has(part) && !cyclic.has(part)) return copy(part, key);
+    } catch {
+      isReadable = false;
+      return label(part);
     }
-    if (opaque.has(given)) return label(given);
+    ancestors.forEach((ancestor) => cyclic.add(ancestor));
+    return "[cycle]";
+  };
 
-    const rendered = convert(given);
-    ancestors.push({ given, rendered });
-    return rendered;
+  const copy = (part: unknown, key: string): unknown => {
+    const plain = convert(part, key);
+    if (typeof plain !== "object" || plain === null) return plain;
+
+    ancestors.add(part);
+    try {
+      if (Array.isArray(plain)) return Array.from({ length: Math.min(plain.length, RENDERED_VALUES_MAX) }, (_, index) => visit(plain, String(index)));
+      return Object.fromEntries(Object.keys(plain).map((member) => [member, visit(plain, member)]));
+    } finally {
+      ancestors.delete(part);
+    }
+  };
+
+  const shown = visit({ [name]: value }, name);
+  // A label in its place would hide from the rules what they are meant to judge.
+  if (count > RENDERED_VALUES_MAX) {
+    throw new RangeError(`\`${name}\` has more than ${String(RENDERED_VALUES_MAX)} values. Name it in the option \`exclude\` or \`encode\``);
   }
-
-  const [copy] = Object.values(JSON.parse(JSON.stringify({ value }, replace)) as Record<string, unknown>);
-  return copy;
+  return [shown, isReadable];
 }
 
-/** `JSON.stringify` makes `{}` of each of these. */
-function convert(value: object): unknown {
+/** Returns what stands for a value in JSON, one level deep. */
+function convert(given: unknown, key: string): unknown {
+  // Before `toJSON`, which makes a list of a Buffer's bytes.
+  if (types.isArrayBuffer(given) || (ArrayBuffer.isView(given) && given.byteLength > RENDERED_BYTES_MAX)) return label(given);
+
+  const toJSON = (given as { toJSON?: unknown } | null | undefined)?.toJSON;
+  const form: unknown = typeof toJSON === "function" ? toJSON.call(given, key) : given;
+  const value: unknown = types.isBoxedPrimitive(form) ? (form as object).valueOf() : form;
+
+  if (typeof value === "function" || typeof value === "symbol") return undefined;
+  if (typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value)) || types.isRegExp(value)) return value.toString();
+  if (value instanceof URLSearchParams) return previewForm(value);
   if (types.isSet(value)) return [...value];
-  if (types.isRegExp(value) || value instanceof URLSearchParams) return value.toString();
-  if (types.isArrayBuffer(value)) return value.byteLength > RENDERED_BYTES_MAX ? label(value) : Buffer.from(value).toString("base64");
   if (!types.isMap(value)) return value;
 
   const keys = [...value.keys()];
-  const hasDistinctNames = keys.every((key) => Object(key) !== key) && new Set(keys.map(String)).size === keys.length;
+  const hasDistinctNames = keys.every((name) => Object(name) !== name) && new Set(keys.map(String)).size === keys.length;
   return hasDistinctNames ? Object.fromEntries(value as Map<string, unknown>) : [...value];
-}
-
-function label(value: unknown): string {
-  return `[${(value as { constructor?: { name?: string } }).constructor?.name ?? "Object"}]`;
 }

@@ -14,7 +14,7 @@ export interface GuardOptions extends Omit<AskOptions, "session" | "prompt" | "i
 
 /**
  * Asks before each call of a function, and reports what came of it. Its first parameter is usually an object with the
- * tool's arguments. Further ones are sent as `$1`, `$2` and so on.
+ * tool's arguments. Further ones are previewed as `$1`, `$2` and so on.
  *
  * The tool is named, because bundlers rename functions.
  */

@@ -211,3 +211,76 @@ test("an older relay gets the digest among the arguments", async (context) => {
     [0, 0, 2, 3, 4],
   );
 });
+
+test("a member with the name of a position is bound", () => {
+  assert.notEqual(onTheWire(encode({ $1: 10 }, 1)), onTheWire(encode({ $1: 99000 }, 1)));
+});
+
+test("a call without parameters differs from one with an empty object", () => {
+  assert.notEqual(onTheWire(encode()), onTheWire(encode({})));
+});
+
+test("a large further parameter is sent as a label, and is bound", () => {
+  const large: ((last: number) => unknown)[] = [
+    (last) => Buffer.alloc(2e6).fill(last, 2e6 - 1),
+    (last) => "x".repeat(2e6) + String(last),
+    (last) => Array.from({ length: 400 }, (_, id) => ({ id, text: "x".repeat(1000), last })),
+  ];
+
+  for (const make of large) {
+    const [one, again, other] = [1, 1, 2].map((last) => onTheWire(encode({ name: "a" }, make(last))));
+    assert.ok(one !== undefined && one.length < 200, one?.slice(0, 200));
+    assert.equal(one, again);
+    assert.notEqual(one, other);
+  }
+});
+
+test("large binary data in the first parameter is sent as a label", () => {
+  const { arguments: sent } = encode({ file: Buffer.alloc(2e6), head: Buffer.of(1) }).members() as { arguments: unknown };
+
+  assert.deepEqual(sent, { file: "[Buffer]", head: { type: "Buffer", data: [1] } });
+});
+
+test("credentials and nested members of further parameters are not sent", () => {
+  const client = { amount: 10, auth: ["app", "hunter2"], apiKey: "hunter2", _own: "hunter2", inner: { a: "hunter2" }, url: "db://app:hunter2@db" };
+
+  const sent = onTheWire(encode({ form: new URLSearchParams("amount=5&client_secret=hunter2") }, client, new Order(client)));
+
+  assert.match(sent, /"amount":10/);
+  assert.match(sent, /amount=5/);
+  assert.doesNotMatch(sent, /hunter2/);
+});
+
+test("no error escapes from reading a value", () => {
+  const fail = (): never => {
+    throw new Error("unreadable");
+  };
+  const revoked = Proxy.revocable({}, {});
+  revoked.revoke();
+
+  for (const value of [revoked.proxy, { toJSON: fail }, Object.defineProperty({}, "amount", { get: fail, enumerable: true })]) {
+    assert.deepEqual(encode({ amount: 1, db: value }, value).incomplete, ["db", "$1"]);
+    assert.deepEqual(encode(value, 1).incomplete, ["$0"]);
+  }
+});
+
+test("objects that all refer to each other are encoded", () => {
+  const graph = (last: number): EncodedArguments => {
+    const rows = Array.from({ length: 12 }, (_, id) => ({ id: id === 11 ? last : id, peers: [] as unknown[] }));
+    for (const row of rows) row.peers.push(...rows);
+    return encode({ row: rows[0] });
+  };
+
+  assert.deepEqual(graph(10).incomplete, []);
+  assert.notEqual(onTheWire(graph(10)), onTheWire(graph(99000)));
+});
+
+test("only a value that needs a digest can be too large for one", () => {
+  const rows = new Array<number>(50_001).fill(0);
+
+  assert.deepEqual(encode({ rows, set: new Set([rows]) }, rows.slice(0, 5_001)).incomplete, ["set", "$1"]);
+});
+
+test("binary data with a property of its own is incomplete", () => {
+  assert.deepEqual(encode({ file: Object.assign(Buffer.of(1), { path: "a" }) }).incomplete, ["file"]);
+});
