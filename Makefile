@@ -19,7 +19,7 @@ PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-rel
 .PHONY: docs docs-check rustdoc install-test help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks coding-agents lint-outside bench-console bench-index alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## install what the build and the tests need, and compile RocksDB once for this machine
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh
@@ -32,28 +32,51 @@ demo: build ## an agent incident on three nodes; in a terminal, then a console w
 	$(CARGO_TARGET_DIR)/debug/proofline-cluster demo
 
 build-tests: setup
-	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-docs --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
+	cargo build $(PROGRAMS) --examples --tests $(TIMINGS)
 
-# Half of the tests wait for clusters most of the time.
-test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
-test: build-tests ## all quick tests: pure ones first, then real clusters; lists those that it skips
-	.ci/test.sh
+# Half of the tests wait for a node or a relay most of the time.
+test e2e faults: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
+
+test: build-tests ## the quick tests: pure ones, those on the kit, the simulation, and the demo on three nodes
+	.ci/test.sh --
+
+.PHONY: build-e2e e2e faults
+E2E := --test server --test guides --test clusters
+# The modules of `--test clusters` that need planted bugs.
+PLANTED := evil:: planted:: succession::
+
+build-e2e: setup
+	cargo build $(PROGRAMS) --examples $(E2E) $(TIMINGS)
+
+e2e: build-e2e ## the tests that need processes, signals or disks; lists those that it skips
+	.ci/test.sh --test server --test guides --
+	.ci/test.sh --test clusters -- $(addprefix --skip ,$(PLANTED))
+
+acceptance: faults
+faults: setup ## inject faults into real clusters, and check that planted bugs are caught; most of it needs root
+	cargo build $(PROGRAMS) --bin proofline-node-planted
+	.ci/test.sh --test clusters -- $(PLANTED)
+	.ci/test.sh --test harness --
 
 fmt: ## check the formatting
 	cargo fmt --all --check
 
 clippy: setup ## lint everything, warnings are errors
-	cargo clippy --workspace --all-targets --test released -- -D warnings
+	cargo clippy --workspace --all-targets -- -D warnings
+	cargo clippy --workspace --test '*' -- -D warnings
 
 .PHONY: deny
 deny: ## check the licence and the source of every locked crate
 	deny="$$(PROOFLINE_CACHE=$(CACHE) .ci/rust-tool.sh cargo-deny 0.19.0)" && "$$deny" --locked --workspace --all-features check licenses sources
 
-docs: setup ## generate docs/reference, check all links, and build the site in $CARGO_TARGET_DIR/site
+.PHONY: build-docs
+build-docs: setup
 	cargo build $(PROGRAMS) --bin proofline-docs
+
+docs: build-docs ## generate docs/reference, check all links, and build the site in $CARGO_TARGET_DIR/site
 	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh write
 
-docs-check: build-tests ## fail if a generated page is stale, a link is broken, or the site does not build
+docs-check: build-docs ## fail if a generated page is stale, a link is broken, or the site does not build
 	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh check
 
 rustdoc: setup ## document the crates, warnings are errors
@@ -78,7 +101,7 @@ mcp: setup build ## test the MCP proxies with the official conformance suite and
 acceptance: fresh-seeds
 fresh-seeds: build-tests ## run the property tests with a new seed, or repeat one (SEED=N)
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
-		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,ledger meaning privacy pure storage verifier) \
+		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,kit ledger meaning privacy pure storage verifier) \
 		-- --skip with_recordings
 
 .PHONY: keycloak
@@ -91,15 +114,15 @@ keycloak: build ## sign in to a shared console through Keycloak
 install-test: setup ## run the `cargo install` command of the manual, then the demo and `connect`
 	.ci/install.sh
 
-frameworks: build-tests ## test the Python package, the relay and the import with agents of real frameworks
-	cargo test --workspace --no-fail-fast -- --include-ignored acceptance::
+frameworks: build-e2e ## test the Python package, the relay and the import with agents of real frameworks
+	cargo test --workspace --no-fail-fast --test import --test server --test harness -- --include-ignored acceptance::
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/otlp/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
 coding-agents: setup build ## connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
-outside: build-tests ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
+outside: build-e2e ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
@@ -128,10 +151,10 @@ python-relay: setup build ## test the Python package against a real relay
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, the package, the manual
+check: setup ## what CI runs: format, lints, each package by itself, `test`, `e2e`, browser tests, the package, the manual
 	.ci/check.sh
 
-released: build-tests ## try what the releases left in a directory with today's programs (FROM=DIRECTORY)
+released: setup build ## try what the releases left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
 
 kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)

@@ -28,12 +28,14 @@ begin_in_spare_time build wasm
 "${make[@]}" fmt deny python typescript lint-outside
 finish
 
-begin_in_spare_time build-tests
+begin_in_spare_time build-tests build-e2e build-docs
 "${make[@]}" "${built[@]}" browser package-test python-relay
 finish
 
+"${make[@]}" --assume-old=build-tests --assume-old=build-docs test docs-check
+
 # Cargo keeps its lock until the first test runs. What is left over at the end should be the lints, which use every processor.
-exec 3< <("${make[@]}" --assume-old=build-tests test)
+exec 3< <("${make[@]}" --assume-old=build-e2e e2e)
 tests=$!
 while IFS= read -r line <&3; do
   printf '%s\n' "$line"
@@ -41,5 +43,4 @@ while IFS= read -r line <&3; do
 done
 wait "$tests"
 [ -n "$spare" ] || { echo "check: no test ran" >&2; exit 1; }
-"${make[@]}" --assume-old=build-tests docs-check
 finish

@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
-# Runs the quick tests that this user and this machine can run, and lists the others.
+# Runs the chosen tests that this user and this machine can run, and lists the others.
+#
+#   .ci/test.sh [OPTION OF CARGO]... -- [FILTER]...
 #
 # A test that needs root has `#[ignore = "needs root"]`. One that reads other people's recordings has `with_recordings` in its name.
 set -euo pipefail
@@ -8,19 +10,23 @@ export PROOFLINE_RECORDINGS="$(realpath --canonicalize-missing "${PROOFLINE_RECO
 log="$(mktemp)"
 trap 'rm -f "$log"' EXIT
 
-options=(--skip acceptance::)
+run=(cargo test --workspace --no-fail-fast "$@" --skip acceptance::)
+options=()
 [ "$(id -u)" -ne 0 ] || options+=(--include-ignored)
 has_recordings() { [ -f "$PROOFLINE_RECORDINGS/airline-otlp.jsonl.gz" ]; }
 has_recordings || options+=(--skip with_recordings)
 status=0
-cargo test --workspace --no-fail-fast -- "${options[@]}" | tee "$log" || status=$?
+"${run[@]}" "${options[@]}" | tee "$log" || status=$?
 
 as_root="$(sed -n 's/^test \(.*\) \.\.\. ignored, needs root$/  \1/p' "$log")"
 [ -z "$as_root" ] || printf 'test: SKIPPED these tests, which need root for mounts and network namespaces:\n%s\n' "$as_root"
-if ! has_recordings; then
+
+with_recordings="$(has_recordings || "${run[@]}" --list 2>/dev/null | sed -n 's/^\(.*with_recordings.*\): test$/  \1/p')"
+if [ -n "$with_recordings" ]; then
   echo "test: SKIPPED these tests, because $PROOFLINE_RECORDINGS has no airline-otlp.jsonl.gz (CONTRIBUTING.md, \"Recordings\"):"
-  cargo test --quiet --workspace --tests -- --list with_recordings | sed -n 's/^\(.*\): test$/  \1/p'
+  echo "$with_recordings"
 fi
+
 if [ "$status" -ne 0 ]; then
   # A shortened log keeps its end.
   echo "test: FAILED. What the failed tests said, once more:"

@@ -125,14 +125,11 @@ impl PlannedRelay {
     /// # Errors
     /// When a file cannot be written, or the cluster does not take the registration.
     pub async fn add(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines, events_per_hour, payload_bytes_per_hour } = settings;
-        let directory = plan.root.join(name);
-        fs::create_dir_all(&directory)?;
-        let profile = plan.add_client(name)?;
+        let RelaySettings { name, vantage, events_per_hour, payload_bytes_per_hour, .. } = settings;
+        let relay = Self::configure(plan, settings)?;
         let key = generate_key()?;
-        write_key(&profile.with_file_name(format!("{name}.signing-key.pem")), &key)?;
-        let own = format!("\n[collector]\nid = \"{name}\"\nkey = \"{name}.signing-key.pem\"\ntenant = \"{TENANT}\"\n");
-        fs::write(&profile, fs::read_to_string(&profile)? + &own)?;
+        write_key(&plan.profile(name).with_file_name(format!("{name}.signing-key.pem")), &key)?;
+
         let client = Client::connect(&Profile::load(&plan.profile("admin"))?, RetryPolicy::default())?;
         let registration = v1::RegisterCollector {
             collector_id: name.to_owned(),
@@ -152,6 +149,21 @@ impl PlannedRelay {
         let by = std::slice::from_ref(&alice);
         client.submit(sign_command(ORIGIN, Action::RegisterCollector(registration), expires, by)?).await?;
         client.submit(sign_command(ORIGIN, Action::GrantRole(v1::GrantRole { grant: Some(role) }), expires, by)?).await?;
+        Ok(relay)
+    }
+
+    /// Writes the profile, the token and the configuration of a relay. It also needs its collector's key and registration.
+    ///
+    /// # Errors
+    /// When a file cannot be written, or no port is free.
+    pub fn configure(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
+        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines, .. } = settings;
+        let directory = plan.root.join(name);
+        fs::create_dir_all(&directory)?;
+
+        let profile = plan.add_client(name)?;
+        let own = format!("\n[collector]\nid = \"{name}\"\nkey = \"{name}.signing-key.pem\"\ntenant = \"{TENANT}\"\n");
+        fs::write(&profile, fs::read_to_string(&profile)? + &own)?;
 
         let usual = if is_usual { Port::at(DEFAULT_ADDRESS) } else { None };
         let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;

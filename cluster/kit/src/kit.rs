@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    path::Path,
+    process::Command,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::Duration,
@@ -45,12 +47,26 @@ impl Kit {
     /// Founds a ledger, and publishes its first checkpoint.
     #[must_use]
     pub fn start() -> Self {
+        Self::prepared_by(|plan| drop(server::initialise(&node_config(plan), InitMode::Bootstrap).unwrap()))
+    }
+
+    /// Continues a development cluster of one node. The archive has its keys, genesis, policy and data, and it gets new certificates.
+    #[must_use]
+    pub fn open(archive: &Path) -> Self {
+        Self::prepared_by(|plan| {
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(&plan.root);
+            assert!(tar.status().unwrap().success(), "cannot unpack {}", archive.display());
+        })
+    }
+
+    fn prepared_by(prepare: impl FnOnce(&Plan)) -> Self {
         let clock = TestClock::default();
         clock.enter();
 
         let directory = tempfile::tempdir().unwrap();
         let plan = Plan::create(directory.path(), 1, Tls::Mutual).unwrap();
-        server::initialise(&node_config(&plan), InitMode::Bootstrap).unwrap();
+        prepare(&plan);
 
         let mut kit = Self { node: None, plan, clock, _directory: directory };
         kit.start_node();

@@ -4,4 +4,5 @@
 mod histories;
 mod publishing;
 mod relay;
+mod releases;
 mod time;

@@ -14,7 +14,7 @@ mod signing_in;
 mod telemetry;
 mod tool_maps;
 
-use std::ops::Deref;
+use std::{ops::Deref, time::Duration};
 
 use proofline_cluster::RelaySettings;
 use proofline_kit::{Caller, Kit, Relay, eventually, inputs::RULES};
@@ -64,6 +64,11 @@ impl Relayed {
     async fn restart_when_idle(&mut self) {
         self.delivered().await;
         self.relay.restart();
+    }
+
+    /// Skips the time for which telemetry waits for other reports of its calls.
+    fn skip_telemetry_wait(&self) {
+        self.kit.advance(Duration::from_secs(10));
     }
 
     fn logged_models(&self) -> Vec<String> {

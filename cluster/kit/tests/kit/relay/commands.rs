@@ -45,6 +45,7 @@ async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "Bash"), ("gen_ai.tool.call.arguments", &arguments)];
     let run = [("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "coder")];
     assert_eq!(relayed.export(&[span(2, 1, &call), span(1, 0, &run)]).await.0, 200);
+    relayed.skip_telemetry_wait();
     let traced = format!("{TRACE}/coder");
     relayed.until("the traced call is in the log", |relayed| relayed.kit.session(&traced).to_string().contains("cargo publish")).await;
 

@@ -178,6 +178,7 @@ async fn reported_events_and_telemetry_store_their_content() {
     let tool = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), arguments, ("gen_ai.tool.call.result", "paid")];
     relayed.export(&[span(1, 0, &run), span(2, 1, &tool)]).await;
     assert_eq!(relayed.files_with("DE02"), [""; 0], "telemetry waits on disk in clear text");
+    relayed.skip_telemetry_wait();
     relayed.until("the run is in the log", |it| it.kit.session(&format!("{TRACE}/payer")).to_string().contains("run_ended")).await;
 
     let expected = [

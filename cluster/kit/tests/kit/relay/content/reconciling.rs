@@ -96,6 +96,7 @@ async fn wait_for_telemetry(relayed: &Relayed, round: usize) {
         span(round as u64 + 1, 0, &[("gen_ai.operation.name", "chat"), ("gen_ai.agent.name", "clock"), ("gen_ai.request.model", &model)]);
     let document = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [last] }] }] });
     assert_eq!(relayed.call_as("POST", "/v1/traces", &document, "Content-Type: application/json\r\n").await.0, 200);
+    relayed.skip_telemetry_wait();
     relayed.until(&format!("{model} is in the log"), |it| it.logged_models().contains(&model)).await;
 }
 
