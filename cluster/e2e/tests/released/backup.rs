@@ -5,9 +5,11 @@ use std::{fs, path::Path, process::Command};
 use proofline_cluster::Binaries;
 use serde_json::{Value, json};
 
-use crate::{Version, lacks, say, stored::StoredCluster, succeed, today};
-
-pub(crate) const SIGNERS: &str = "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
+use crate::{
+    Version, lacks, say,
+    stored::{SIGNERS, StoredCluster},
+    succeed, today,
+};
 
 fn flip_a_bit(path: &Path) {
     let mut content = fs::read(path).unwrap();
@@ -60,6 +62,7 @@ async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_rep
 
     let stored = StoredCluster::unpack(version, archives).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    stored.keep_content();
     let recover = |line: &str| {
         succeed(Command::new(today("proofline-node")).arg("recover").args(line.split(' ')).current_dir(&stored.plan.root));
     };

@@ -12,6 +12,8 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::{Release, Said, Version, lacks, say, succeed, today};
 
+pub(crate) const SIGNERS: &str = "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
+
 /// Each program is asked about the same log: only `session show` writes, when it reads content, so it comes last.
 const QUESTIONS_V0_1: [&str; 27] = [
     "status",
@@ -105,6 +107,13 @@ impl StoredCluster {
         succeed(&mut self.command(&today("proofline"), line)).json().remove(0)
     }
 
+    /// Release 0.3.0 left a retention of 30 days, which the next entry would apply to its payloads once they are older.
+    pub(crate) fn keep_content(&self) {
+        if self.release.version >= Version::V0_3 {
+            self.answer(&format!("retention set 36500 --reason test {SIGNERS}"));
+        }
+    }
+
     /// Checks the prompts that release 0.3.0 left: one is stored, and one is erased.
     #[track_caller]
     pub(crate) fn assert_content_as_left(&self) {
@@ -177,6 +186,7 @@ async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
     };
 
     let mut cluster = stored.start(Binaries::in_directory(version.programs())).await;
+    stored.keep_content();
     let before: Vec<Said> = questions.iter().map(|question| succeed(&mut stored.command(&old, question))).collect();
     let size: u64 = stored.answer("checkpoint")["size"].as_str().unwrap().parse().unwrap();
     cluster.stop_all().await.unwrap();

@@ -24,7 +24,12 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
-use crate::{Version, backup::SIGNERS, relay::Relay, stored::StoredCluster, succeed, today};
+use crate::{
+    Version,
+    relay::Relay,
+    stored::{SIGNERS, StoredCluster},
+    succeed, today,
+};
 
 const AGENTS: [(&str, &str); 3] =
     [("claude-code", ".claude/settings.json"), ("codex", ".codex/config.toml"), ("gemini-cli", ".gemini/settings.json")];
