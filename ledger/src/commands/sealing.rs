@@ -21,7 +21,8 @@ commands! { |ledger, writes, given|
 
 /// Seals a session by the command that becomes entry `index`.
 fn seal<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, request: &v1::SealSession, index: EntryIndex) -> Result<(), ApplyError> {
-    let Some(session) = ledger.sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))? else {
+    // Not `grow`, which writes the head row: a replay never sees a refusal.
+    let Some(session) = ledger.sessions.find(writes, &key::scoped(&request.tenant_id, &request.session_id))? else {
         return Err(Refusal::UnknownSubject { what: "session", name: request.session_id.clone() }.into());
     };
     if session.is_sealed() {

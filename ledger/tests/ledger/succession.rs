@@ -154,6 +154,24 @@ fn the_first_entry_of_a_session_in_a_log_names_its_earlier_root() {
     assert_eq!(places, [(0, Some(Box::new(v1::EarlierSession { last_index, entries: 3, root }))), (1, None)]);
 }
 
+#[test]
+fn a_refused_seal_of_an_earlier_logs_session_changes_nothing() {
+    let (mut world, mut collector) = World::with_collector();
+    raise(&mut world);
+    collector.append(&mut world, vec![event("s", "a")]).unwrap();
+    let seal = |world: &mut World| {
+        let seal = v1::SealSession { tenant_id: TENANT.to_owned(), session_id: "s".to_owned(), reason: String::new() };
+        world.command(&[RESPONDER], Action::SealSession(seal))
+    };
+    seal(&mut world).unwrap();
+    change(&mut world, &mut collector);
+
+    let inherited = |world: &World| Inheritance::of(&world.store, ChunkHasher::default()).unwrap().root();
+    let before = inherited(&world);
+    assert!(matches!(seal(&mut world), Err(Refusal::AlreadyDone { .. })));
+    assert_eq!(inherited(&world), before);
+}
+
 fn fill(world: &mut World, collector: &mut Collector) {
     let started = v1::Event { body: Some(v1::event::Body::RunStarted(Default::default())), ..event("filler", "filler") };
     for _ in 0..proofline_ledger::limits::RECENT_ENTRIES_INHERITED / 1_000 {
