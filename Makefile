@@ -37,26 +37,24 @@ build-tests: setup
 # Half of the tests wait for a node or a relay most of the time.
 test e2e faults: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
 
-test: build-tests ## the quick tests: pure ones, those on the kit, the simulation, and the demo on three nodes
+test: build-tests ## the quick tests: pure ones, those on the kit, and the simulation
 	.ci/test.sh --
 
 .PHONY: build-e2e e2e faults
 E2E := --test server --test guides --test clusters
 # The modules of `--test clusters` that need planted bugs.
-PLANTED := evil:: planted:: succession::
+PLANTED := evil:: planted:: log_changes::
 
 build-e2e: setup
 	cargo build $(PROGRAMS) --examples $(E2E) $(TIMINGS)
 
 e2e: build-e2e ## the tests that need processes, signals or disks; lists those that it skips
-	.ci/test.sh --test server --test guides --
-	.ci/test.sh --test clusters -- $(addprefix --skip ,$(PLANTED))
+	.ci/test.sh $(E2E) -- $(addprefix --skip ,$(PLANTED))
 
 acceptance: faults
 faults: setup ## inject faults into real clusters, and check that planted bugs are caught; most of it needs root
 	cargo build $(PROGRAMS) --bin proofline-node-planted
-	.ci/test.sh --test clusters -- $(PLANTED)
-	.ci/test.sh --test harness --
+	status=0; .ci/test.sh --test clusters -- $(PLANTED) || status=$$?; .ci/test.sh --test harness -- && exit $$status
 
 fmt: ## check the formatting
 	cargo fmt --all --check
@@ -124,6 +122,7 @@ coding-agents: setup build ## connect the real Claude Code, Codex and Gemini CLI
 
 outside: build-e2e ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
+	cargo build $(PROGRAMS) --bin proofline-node-planted
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
 

@@ -43,7 +43,7 @@ pub fn main(version: &'static str) -> ExitCode {
     run_and_report(arguments).into()
 }
 
-/// Runs a command line on this thread, for tests. Help, progress bars and the receipts of appended events are printed as usual.
+/// Runs a command line on this thread, for tests. Help, usage errors, progress bars and receipts of events are printed as usual.
 #[must_use]
 pub fn capture(line: &[&str]) -> Captured {
     output::streams::capture(|| Arguments::from_line(Arguments::command(), line).map_or_else(usage::report, run_and_report).number())

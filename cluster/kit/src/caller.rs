@@ -51,7 +51,13 @@ impl Caller {
 
     /// Requests a verdict for a tool in the session `run-1`.
     pub async fn ask(&self, id: &str, tool: &str) -> (u16, Value) {
-        self.call("POST", "/v1/ask", &json!({ "id": id, "session": "run-1", "tool": tool, "arguments": { "customer": 7 } })).await
+        self.ask_within(id, tool, VERDICT_TIMEOUT_MS).await
+    }
+
+    /// Like [`Self::ask`], for a test in which no verdict comes.
+    pub async fn ask_within(&self, id: &str, tool: &str, timeout_ms: u64) -> (u16, Value) {
+        let request = json!({ "id": id, "session": "run-1", "tool": tool, "arguments": { "customer": 7 }, "timeout_ms": timeout_ms });
+        self.call("POST", "/v1/ask", &request).await
     }
 
     /// Requests a verdict, and reports the result if the call may run.

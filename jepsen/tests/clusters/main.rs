@@ -6,7 +6,7 @@ mod airline_lineage;
 mod airline_rules;
 mod evil;
 mod gateway;
+mod log_changes;
 mod planted;
 mod planting;
 mod recorded;
-mod succession;

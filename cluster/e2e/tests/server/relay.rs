@@ -206,9 +206,9 @@ async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
     }
     assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202);
     assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202, "the same again");
-    let (status, refused) = relayed.ask("x", "search").await;
+    let (status, refused) = relayed.ask_within("x", "search", 3_000).await;
     assert_eq!((status, &refused["go"], &refused["retry"]), (503, &false.into(), &true.into()), "{refused}");
-    let (status, let_through) = relayed.ask("y", "read_file").await;
+    let (status, let_through) = relayed.ask_within("y", "read_file", 3_000).await;
     assert_eq!((status, &let_through["go"], &let_through["verdict"]), (200, &true.into(), &"unavailable".into()), "{let_through}");
     relayed.restart().await;
     for place in others {

@@ -30,7 +30,7 @@ async fn a_lineage_query_is_complete_after_each_write() {
     let relay = kit.add_relay(RelaySettings::default());
 
     for count in 1..=3 {
-        let call = json!({ "session": format!("s{count}"), "tool": "search" });
+        let call = json!({ "session": format!("s{count}"), "tool": "search", "timeout_ms": 30_000 });
         assert_eq!(relay.call("POST", "/v1/ask", &call).await.1["go"], true);
 
         // An incomplete answer has another exit code.

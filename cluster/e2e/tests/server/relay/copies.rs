@@ -85,7 +85,7 @@ async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
     let original = std::mem::replace(&mut relayed.relay, snapshot.relay.clone());
     relayed.health_until(|status, health| status == 503 && health["problems"][0]["cause"] == "stale_directory").await;
     assert_eq!(relayed.metric("problem", ",cause=\"stale_directory\"").await, 1);
-    let (status, refused) = relayed.ask("late", "search").await;
+    let (status, refused) = relayed.ask_within("late", "search", 3_000).await;
     assert_eq!((status, &refused["go"], &refused["error"]), (503, &false.into(), &"stale_directory".into()), "{refused}");
     assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&["refused"])).await.0, 503);
     assert!(!relay_command(&snapshot.relay, "recover").status.success(), "the directory is in use");
@@ -196,7 +196,7 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
     // What a clone of the running machine does when it is asked.
     LaneSigner::new(LaneName { origin: ORIGIN.to_owned(), collector_id: "relay".to_owned(), lane: 63 }, key).open(&client).await.unwrap();
 
-    assert_eq!(relayed.ask("b", "search").await.1["go"], false);
+    assert_eq!(relayed.ask_within("b", "search", 3_000).await.1["go"], false);
     let until = Instant::now() + WITHIN;
     while queue_head().await == before {
         assert!(Instant::now() < until, "the relay does not claim its queue's lane");

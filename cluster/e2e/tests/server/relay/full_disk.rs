@@ -53,7 +53,7 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
     small.fill_until(300);
     let (status, refused) = relayed.call("POST", "/v1/events", &large_events()).await;
     assert_eq!((status, &refused["retry"]), (507, &true.into()), "{refused}");
-    let (status, refused) = relayed.ask("refused", "search").await;
+    let (status, refused) = relayed.ask_within("refused", "search", 3_000).await;
     assert_eq!((status, &refused["go"]), (507, &false.into()), "{refused}");
     relayed.health_until(|status, health| status == 503 && health["problems"][0]["cause"] == "disk_full").await;
     assert_eq!(relayed.metric("problem", ",cause=\"disk_full\"").await, 1);

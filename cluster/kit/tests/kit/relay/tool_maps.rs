@@ -30,7 +30,7 @@ async fn wait_for_map(relayed: &Relayed, index: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_map_voids_no_approval_retry_or_outcome() {
     let relayed = Relayed::without_rules("tools = [\"claude-code\", \"log:shop\"]");
-    let (status, refused) = relayed.ask("early", "lookup").await;
+    let (status, refused) = relayed.ask_within("early", "lookup", 3_000).await;
     assert!(status == 503 && refused["message"].as_str().unwrap().contains("no tool map \"shop\""), "{refused}");
     wait_for_map(&relayed, &activate(&relayed, RULES, "old")).await;
 
@@ -73,7 +73,7 @@ async fn five_hundred_rules_and_all_maps_are_activated_and_cached() {
 
     relayed.kit.stop_node();
     relayed.relay.restart();
-    let refused = relayed.ask("offline", "refund").await.1;
+    let refused = relayed.ask_within("offline", "refund", 3_000).await.1;
     assert!(refused["message"].as_str().unwrap().contains("no verdict in time"), "the map is there, the ledger is not: {refused}");
     relayed.kit.start_node();
     relayed.health_until(|status, _| status == 200).await;
