@@ -64,16 +64,15 @@ fn sections(text: &str) -> Vec<(usize, String)> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let mut sections: Vec<(usize, String)> = Vec::new();
 
-    let mut next = 0;
-    while next < lines.len() {
-        // A table within a multi-line string is no caller.
-        let length = multi_line_string(&lines[next..]).unwrap_or(1);
-        let part = lines[next..next + length].concat();
+    let mut rest = lines.as_slice();
+    // A table within a multi-line string is no caller.
+    while let Some((part, after)) = rest.split_at_checked(multi_line_string(rest).unwrap_or(1)) {
+        let part = part.concat();
         match sections.last_mut() {
             Some((_, section)) if !part.trim_start().starts_with('[') => section.push_str(&part),
-            Some(_) | None => sections.push((next + 1, part)),
+            Some(_) | None => sections.push((lines.len() - rest.len() + 1, part)),
         }
-        next += length;
+        rest = after;
     }
     sections
 }
@@ -85,7 +84,13 @@ fn multi_line_string(lines: &[&str]) -> Option<usize> {
     if !has_quotes(lines.first()?) {
         return None;
     }
-    (1..=lines.len()).find(|&length| has_quotes(lines[length - 1]) && lines[..length].concat().parse::<toml::Table>().is_ok())
+
+    let mut text = String::new();
+    let last = lines.iter().position(|line| {
+        text.push_str(line);
+        has_quotes(line) && text.parse::<toml::Table>().is_ok()
+    });
+    last.map(|index| index + 1)
 }
 
 /// A header with a missing bracket also counts: the fault is that caller's.

@@ -217,7 +217,7 @@ async fn two_relays_that_overlap_report_on_an_intent_once() {
     let snapshot = Snapshot::take(&relayed);
     let _clone = start(&snapshot.relay).await;
     assert_eq!(snapshot.relay.call("POST", "/v1/events?wait=1", &model_calls(&["taken-over"])).await.0, 200);
-    let report = async |relay: &PlannedRelay, id: &str, status: &str| {
+    let report = async |relay: &Caller, id: &str, status: &str| {
         let (code, said) = relay.call("POST", &format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": status })).await;
         assert!(matches!(code, 200 | 202), "{said}");
     };
