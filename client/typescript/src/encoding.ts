@@ -63,8 +63,8 @@ export class EncodedArguments {
     if (further.length > 0) this.#rendered = { ...(isRecord(shown) ? shown : { [FIRST]: shown }), ...byName(further) };
     else this.#rendered = given instanceof ParameterList || !first ? (shown ?? {}) : shown;
 
-    // `ask` without arguments says that they are unknown, and a function that gets nothing or `null` is sent `{}`.
-    const isEmpty = given instanceof ParameterList && (values.length === 0 || values[0] === null);
+    // `ask` without arguments says that they are unknown. A function that gets nothing is sent `{}`, and so is one that gets these.
+    const isEmpty = given instanceof ParameterList && (values[0] === null || (hasNames(values[0]) && Object.keys(values[0]).length === 0));
     const isExact = given === undefined || (!isEmpty && this.#parameters.every(({ isPlain }) => isPlain));
     // The relay binds plain JSON itself, unless `$1` or `$digest` replaces a member of that name.
     const identities = this.#parameters

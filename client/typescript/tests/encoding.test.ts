@@ -122,6 +122,8 @@ test("plain JSON is sent as it is, also from another realm", () => {
 
   for (let round = 0; round < 200; round += 1) {
     const given = text(3);
+    // Its digest tells it from a call without parameters.
+    if (given === "{}") continue;
     const value: unknown = round % 10 === 0 ? runInNewContext("JSON.parse(given)", { given }) : JSON.parse(given);
     assert.equal(onTheWire(encode(value)), `{"arguments":${given}}`);
   }

@@ -8,7 +8,6 @@ import { carry, guarded, NoAnswer, Relay, session, withPrompt, type SessionOptio
 import { Relay as Double } from "../src/testing.js";
 
 const DANA = { subject: "dana", agent: "lead", purpose: "invoices", credential: { credential_id: "tok-1" } };
-const CALL_MEMBERS = ["id", "tool", "arguments", "arguments_digest", "timeout_ms"];
 
 let relay: Double;
 let client: Relay;
@@ -23,7 +22,7 @@ afterEach(async () => {
 });
 
 function brief(requests: readonly object[]): object[] {
-  return requests.map((it) => Object.fromEntries(Object.entries(it).filter(([name]) => !CALL_MEMBERS.includes(name))));
+  return requests.map((it) => Object.fromEntries(Object.entries(it).filter(([name]) => !["id", "tool", "arguments", "timeout_ms"].includes(name))));
 }
 
 test("calls and events have the context of their session, and only what is set", async () => {
