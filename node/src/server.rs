@@ -90,7 +90,9 @@ pub fn run_in_test(config: Config, runtime: Runtime, publishing: Schedule, stop:
     let ended = runtime.block_on(stop.run_until_cancelled(node.serve(sockets, secure, failed, CancellationToken::new())));
 
     drop(runtime);
-    threads.into_iter().for_each(|thread| drop(thread.join()));
+    for thread in threads {
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    }
     ended.unwrap_or(Ok(()))
 }
 

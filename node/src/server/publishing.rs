@@ -54,16 +54,23 @@ impl Driver {
 
         loop {
             let _round = self.requests.next().await;
-
-            // A commitment is proposed only after the indexer has seen a checkpoint over the previous one.
-            self.publish_checkpoint(&mut context).await?;
-            self.run_indexer().await?;
-            self.run_indexer().await?;
-
-            // Queries use the new commitment once the indexer has seen a checkpoint over it.
-            self.publish_checkpoint(&mut context).await?;
-            self.run_indexer().await?;
+            if self.publish(&mut context).await.is_none() {
+                // Closed before the round ends, so that the requester sees the failure.
+                drop(self.requests);
+                return None;
+            }
         }
+    }
+
+    async fn publish(&self, context: &mut NodeContext) -> Option<()> {
+        // A commitment is proposed only after the indexer has seen a checkpoint over the previous one.
+        self.publish_checkpoint(context).await?;
+        self.run_indexer().await?;
+        self.run_indexer().await?;
+
+        // Queries use the new commitment once the indexer has seen a checkpoint over it.
+        self.publish_checkpoint(context).await?;
+        self.run_indexer().await
     }
 
     async fn publish_checkpoint(&self, context: &mut NodeContext) -> Option<()> {
