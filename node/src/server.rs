@@ -21,7 +21,7 @@ use self::{
     init::{SIGNED_TREE, bootstrap_cluster, identity},
     node_tls::NodeTls,
     parts::{cosigner, indexing, publisher},
-    publishing::{Driver, Publishing, Schedules},
+    publishing::{Driver, PublishMode, Schedules},
 };
 pub use crate::error::NodeError;
 use crate::{
@@ -71,7 +71,7 @@ use crate::{
 /// # Errors
 /// [`NodeError`]: why it did not start, or why it ended.
 pub async fn run(config: Config, commit: &'static str, shutdown: CancellationToken) -> Result<(), NodeError> {
-    let Some(Prepared { node, sockets, secure, failed }) = prepare(config, commit, Publishing::Periodic, &shutdown).await? else {
+    let Some(PreparedNode { node, sockets, secure, failed }) = prepare(config, commit, PublishMode::Periodic, &shutdown).await? else {
         return Ok(());
     };
     node.serve(sockets, secure, failed, shutdown).await
@@ -83,8 +83,8 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
 /// # Errors
 /// As [`run`].
 pub fn run_in_test(config: Config, runtime: Runtime, publishing: Schedule, stop: &CancellationToken) -> Result<(), NodeError> {
-    let prepared = runtime.block_on(prepare(config, "", Publishing::OnRequest(publishing), stop))?;
-    let Some(Prepared { mut node, sockets, secure, failed }) = prepared else { return Ok(()) };
+    let prepared = runtime.block_on(prepare(config, "", PublishMode::OnRequest(publishing), stop))?;
+    let Some(PreparedNode { mut node, sockets, secure, failed }) = prepared else { return Ok(()) };
     let threads = std::mem::take(&mut node.threads);
 
     let ended = runtime.block_on(stop.run_until_cancelled(node.serve(sockets, secure, failed, CancellationToken::new())));
@@ -97,7 +97,7 @@ pub fn run_in_test(config: Config, runtime: Runtime, publishing: Schedule, stop:
 }
 
 /// A node that is ready to serve.
-struct Prepared {
+struct PreparedNode {
     node: Node,
     sockets: Sockets,
     secure: NodeTls,
@@ -108,9 +108,9 @@ struct Prepared {
 async fn prepare(
     config: Config,
     commit: &'static str,
-    publishing: Publishing,
+    publishing: PublishMode,
     shutdown: &CancellationToken,
-) -> Result<Option<Prepared>, NodeError> {
+) -> Result<Option<PreparedNode>, NodeError> {
     if !DataDir::is_initialised(&config.data_dir)? {
         return Err(NodeError::NotInitialised(config.data_dir.display().to_string()));
     }
@@ -126,7 +126,7 @@ async fn prepare(
     let running = storage.start_raft(&config, &secure).await?;
     let given = StartupInputs { log_keys, commit, metrics, witnesses, publishing };
     let node = Node::assemble(config, given, running, &secure, failures);
-    Ok(Some(Prepared { node, sockets, secure, failed }))
+    Ok(Some(PreparedNode { node, sockets, secure, failed }))
 }
 
 /// The node's open storage.
@@ -258,7 +258,7 @@ struct StartupInputs {
     commit: &'static str,
     metrics: Arc<Metrics>,
     witnesses: Witnesses,
-    publishing: Publishing,
+    publishing: PublishMode,
 }
 
 /// A fully assembled node.

@@ -28,7 +28,7 @@ use proofline_verifier::escape;
 use proofline_views::error::in_one_line;
 use tracing_subscriber::EnvFilter;
 
-pub use self::output::streams::Captured;
+pub use self::output::streams::CapturedOutput;
 use self::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Runs the command line of this process. `version` is what `--version` prints.
@@ -45,7 +45,7 @@ pub fn main(version: &'static str) -> ExitCode {
 
 /// Runs a command line on this thread, for tests. Help, usage errors, progress bars and receipts of events are printed as usual.
 #[must_use]
-pub fn capture(line: &[&str]) -> Captured {
+pub fn capture(line: &[&str]) -> CapturedOutput {
     output::streams::capture(|| Arguments::from_line(Arguments::command(), line).map_or_else(usage::report, run_and_report).number())
 }
 

@@ -1,6 +1,6 @@
 //! Runs `proofline` as the administrator, who holds every operator's key. Each command sees all entries before it.
 
-use proofline::Captured;
+use proofline::CapturedOutput;
 use proofline_cluster::TENANT;
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::kit::Kit;
 
 impl Kit {
     /// Runs a command, however it ends.
-    pub fn proofline(&self, arguments: &[&str]) -> Captured {
+    pub fn proofline(&self, arguments: &[&str]) -> CapturedOutput {
         let profile = self.plan().profile("admin").display().to_string();
         let line = [&["proofline", "--profile", &profile], arguments].concat();
         self.while_publishing(|| proofline::capture(&line))
@@ -16,7 +16,7 @@ impl Kit {
 
     /// Runs a command that must succeed, and returns what it prints for people.
     pub fn text(&self, arguments: &[&str]) -> String {
-        let Captured { exit_code, stdout, stderr } = self.proofline(arguments);
+        let CapturedOutput { exit_code, stdout, stderr } = self.proofline(arguments);
         assert_eq!(exit_code, 0, "{arguments:?}: {stderr}");
         stdout
     }

@@ -12,7 +12,7 @@ use crate::{
 
 /// When a node publishes.
 #[derive(Debug)]
-pub(super) enum Publishing {
+pub(super) enum PublishMode {
     /// As a server does.
     Periodic,
     /// Only in the rounds of this schedule. After one, queries cover every entry that was there before it. For a single node.
@@ -33,7 +33,7 @@ pub(super) struct Driver {
     commitment: Trigger,
 }
 
-impl Publishing {
+impl PublishMode {
     pub(super) fn schedules(self, config: &Config) -> Schedules {
         let Self::OnRequest(requests) = self else {
             let commitments = Schedule::every(config.commitment_interval);

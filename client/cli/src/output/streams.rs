@@ -21,7 +21,7 @@ macro_rules! errln {
 
 /// What a command printed, without colours, and how it ended.
 #[derive(Debug, Default)]
-pub struct Captured {
+pub struct CapturedOutput {
     /// The exit code.
     pub exit_code: u8,
     /// Standard output.
@@ -31,14 +31,14 @@ pub struct Captured {
 }
 
 thread_local! {
-    static CAPTURED: RefCell<Option<Captured>> = const { RefCell::new(None) };
+    static CAPTURED: RefCell<Option<CapturedOutput>> = const { RefCell::new(None) };
 }
 
 /// Runs a command that returns its exit code, and collects what it prints on this thread.
-pub(crate) fn capture(command: impl FnOnce() -> u8) -> Captured {
-    CAPTURED.set(Some(Captured::default()));
+pub(crate) fn capture(command: impl FnOnce() -> u8) -> CapturedOutput {
+    CAPTURED.set(Some(CapturedOutput::default()));
     let exit_code = command();
-    Captured { exit_code, ..CAPTURED.take().unwrap_or_default() }
+    CapturedOutput { exit_code, ..CAPTURED.take().unwrap_or_default() }
 }
 
 /// Prints lines that hold nothing unescaped.

@@ -325,7 +325,7 @@ mod tests {
             Self { root, locations }
         }
 
-        /// Everybody can write to the file, whoever runs the test.
+        /// The file is world-writable, so the result does not depend on the user.
         fn change(&self, file: &str, change: impl Fn(String) -> String) {
             let file = self.root.path().join(file);
             fs::create_dir_all(file.parent().unwrap()).unwrap();

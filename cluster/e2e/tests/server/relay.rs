@@ -40,13 +40,13 @@ async fn governed() -> Governed {
 }
 
 /// A governed cluster with a relay.
-struct Relayed {
+struct RelayFixture {
     governed: Governed,
     relay: Caller,
     process: Running,
 }
 
-impl Deref for Relayed {
+impl Deref for RelayFixture {
     type Target = Caller;
 
     fn deref(&self) -> &Caller {
@@ -69,7 +69,7 @@ async fn start(relay: &PlannedRelay) -> Running {
     Running(relay.start(&Binaries::beside_current().unwrap()).await.unwrap())
 }
 
-impl Relayed {
+impl RelayFixture {
     async fn found(lines: &str) -> Self {
         Self::beside(governed().await, lines).await
     }
@@ -157,7 +157,7 @@ impl Relayed {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let (status, allowed) = relayed.ask("a", "search").await;
     assert_eq!((status, &allowed["go"], &allowed["verdict"]), (200, &true.into(), &"allow".into()), "{allowed}");
     let (status, denied) = relayed.ask("d", "drop").await;
@@ -179,7 +179,7 @@ async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let (_, waiting) = relayed.ask("r", "refund").await;
     assert_eq!((&waiting["go"], &waiting["verdict"]), (&false.into(), &"require_approval".into()), "{waiting}");
     relayed.restart().await;
@@ -195,7 +195,7 @@ async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
-    let mut relayed = Relayed::found("when_away = [\"read_*\"]").await;
+    let mut relayed = RelayFixture::found("when_away = [\"read_*\"]").await;
     let event = |id: &str| json!({ "events": [{ "id": id, "session": "run-2", "model_call": { "provider": "x" } }] });
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("1")).await.0, 200);
     relayed.health_until(|_, health| health["knows_stopped"] == true).await;
@@ -215,7 +215,7 @@ async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
         relayed.governed.world.cluster.start(place).unwrap();
     }
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("3")).await.0, 200);
-    let shown = |it: &Relayed| it.session("run-2").to_string();
+    let shown = |it: &RelayFixture| it.session("run-2").to_string();
     relayed.until("a checkpoint covers the last event", |it| shown(it).contains("\"you/3\"")).await;
     assert_eq!(shown(&relayed).matches("\"model_call\"").count(), 3, "each event once: {}", shown(&relayed));
 }

@@ -21,12 +21,12 @@ use proofline_kit::{Caller, Kit, Relay, eventually, inputs::RULES};
 use proofline_proto::v1;
 
 /// A ledger with one relay. The constructors take more lines for the tenant's configuration.
-struct Relayed {
+struct RelayFixture {
     relay: Relay,
     kit: Kit,
 }
 
-impl Deref for Relayed {
+impl Deref for RelayFixture {
     type Target = Caller;
 
     fn deref(&self) -> &Caller {
@@ -41,7 +41,7 @@ fn ruled() -> Kit {
     kit
 }
 
-impl Relayed {
+impl RelayFixture {
     fn beside(kit: Kit, settings: RelaySettings<'_>) -> Self {
         Self { relay: kit.add_relay(settings), kit }
     }

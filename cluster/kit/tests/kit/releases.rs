@@ -1,4 +1,4 @@
-//! What each release wrote opens whole, also a year later, and goes on. `releases/record.sh` made the archives.
+//! The data of each release can be read and appended to, even a year later. `releases/record.sh` made the archives.
 
 use std::{fs, path::Path, time::Duration};
 

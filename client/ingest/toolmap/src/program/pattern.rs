@@ -76,7 +76,7 @@ impl CommandPattern {
         self.has_subcommand(invocation) && self.conditions.iter().all(|condition| condition.holds(invocation))
     }
 
-    /// Returns the index of the operand after the last word of the subcommand, or 0 if the pattern does not name that word.
+    /// Returns the index of the first operand after the subcommand, or 0 if the pattern leaves the subcommand's end open.
     pub(super) fn subcommand_end(&self, invocation: &Invocation<'_>) -> usize {
         let last_words = SubcommandWords::new(self.subcommand.last().into_iter().flatten());
         invocation.texts().position(|operand| last_words.find(operand).is_some()).map_or(0, |index| index + 1)

@@ -1,4 +1,4 @@
-//! No word of a command enters an intent, and so the log, unless the table of programs knows it or declares it as a target.
+//! An operand is logged only if the table of programs knows it or declares it as a target.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 

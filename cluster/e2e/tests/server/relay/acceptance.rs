@@ -10,7 +10,7 @@ use std::{
 use proofline_cluster::{Binaries, TENANT};
 use serde_json::{Value, json};
 
-use super::{Relayed, Running};
+use super::{RelayFixture, Running};
 
 /// Returns the tools that a session's intents name.
 fn tools(session: &Value) -> Vec<String> {
@@ -20,7 +20,7 @@ fn tools(session: &Value) -> Vec<String> {
 }
 
 /// Returns the command that runs real agents, whose exporter has the relay's address and nothing else.
-fn agents(relayed: &Relayed, out: &Path) -> Command {
+fn agents(relayed: &RelayFixture, out: &Path) -> Command {
     let token = fs::read_to_string(&relayed.relay.token).unwrap();
     let run = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/ingest/otlp/tests/frameworks/run.sh");
     let mut command = Command::new(run);
@@ -31,7 +31,7 @@ fn agents(relayed: &Relayed, out: &Path) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_says_from_when_on_nobody_watched() {
-    let mut relayed = Relayed::found("silent_after_s = 5\n").await;
+    let mut relayed = RelayFixture::found("silent_after_s = 5\n").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["lead"]"#)).unwrap();
     relayed.restart().await;
@@ -49,7 +49,7 @@ async fn a_report_says_from_when_on_nobody_watched() {
     };
     relayed.until("the session has begun", |_| session().is_some()).await;
     let session = session().unwrap();
-    let words = |it: &Relayed| it.session(&session).to_string().matches("proofline.watch").count();
+    let words = |it: &RelayFixture| it.session(&session).to_string().matches("proofline.watch").count();
     relayed.until("its exporter gives signs of life", |it| words(it) > 3).await;
     assert_eq!(relayed.session(&session)["watched"]["gaps"], json!([]));
     drop(agents);
@@ -71,7 +71,7 @@ async fn a_report_says_from_when_on_nobody_watched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agents_of_real_frameworks_are_recorded_by_their_exporter_alone() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let out = relayed.relay.config.with_file_name("traces.jsonl");
     let mut command = agents(&relayed, &out);
     let ended = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();

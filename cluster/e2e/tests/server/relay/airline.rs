@@ -6,14 +6,14 @@ use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT};
 use proofline_proto::v1;
 use serde_json::{Value, json};
 
-use super::Relayed;
+use super::RelayFixture;
 
 /// The rules that need the records of earlier results, and that these runs break.
 const OF_RECORDS: [&str; 2] = ["basic-changed", "cancel-policy"];
 
 /// The pack only alerts here, since every recorded call ran.
-async fn alerting(root: &Path) -> Relayed {
-    let relayed = Relayed::with_one_node(&format!("tools = [{:?}]", root.join("client/rules/airline-tools.toml"))).await;
+async fn alerting(root: &Path) -> RelayFixture {
+    let relayed = RelayFixture::with_one_node(&format!("tools = [{:?}]", root.join("client/rules/airline-tools.toml"))).await;
     let pack = fs::read_to_string(root.join("client/rules/airline.cedar")).unwrap();
     let alerts =
         ["deny", "require_approval", "revoke_session"].iter().fold(pack, |pack, it| pack.replace(&format!("(\"{it}\")"), "(\"alert\")"));
@@ -23,7 +23,7 @@ async fn alerting(root: &Path) -> Relayed {
 }
 
 /// Counts the findings by rule and session.
-async fn findings(relayed: &Relayed) -> BTreeMap<(String, String), u32> {
+async fn findings(relayed: &RelayFixture) -> BTreeMap<(String, String), u32> {
     let mut audit = relayed.governed.world.audit(0, "auditor");
     audit.get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await.unwrap();
     let (mut chunks, mut found) = (audit.read_entries(v1::ReadEntriesRequest::default()).await.unwrap().into_inner(), BTreeMap::new());
@@ -101,7 +101,7 @@ async fn with_recordings_the_findings_are_the_same_live_as_imported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_was_read_before_a_restart_still_judges_later_calls() {
     let map = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/rules/airline-tools.toml");
-    let mut relayed = Relayed::with_rules(&["airline"], &format!("tools = [{map:?}]")).await;
+    let mut relayed = RelayFixture::with_rules(&["airline"], &format!("tools = [{map:?}]")).await;
     let call = |tool: &str, arguments: Value| json!({ "id": tool, "session": "s", "subject": "u7", "tool": tool, "arguments": arguments });
     let flights = |number: &str| json!([{ "flight_number": number, "date": "2027-01-01" }]);
     let mut record =

@@ -6,7 +6,7 @@ use proofline_cluster::Binaries;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{LOOK_AGAIN, Relayed, WITHIN};
+use super::{LOOK_AGAIN, RelayFixture, WITHIN};
 
 struct User {
     home: TempDir,
@@ -15,7 +15,7 @@ struct User {
 }
 
 impl User {
-    fn with_cluster(relayed: &Relayed) -> Self {
+    fn with_cluster(relayed: &RelayFixture) -> Self {
         Self::new(("PROOFLINE_PROFILE", relayed.governed.world.plan().profile("admin").display().to_string()))
     }
 
@@ -45,7 +45,7 @@ fn failure(report: &Value) -> &str {
 }
 
 /// Waits until the relay's status for a token is as wanted.
-async fn status_until(relayed: &Relayed, token: &str, is_so: impl Fn(u16, &Value) -> bool) {
+async fn status_until(relayed: &RelayFixture, token: &str, is_so: impl Fn(u16, &Value) -> bool) {
     let until = Instant::now() + WITHIN;
     loop {
         let (code, status) =
@@ -60,7 +60,7 @@ async fn status_until(relayed: &Relayed, token: &str, is_so: impl Fn(u16, &Value
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_connects_each_agent_and_another_undoes_it() {
-    let relayed = Relayed::with_one_node("tools = [\"claude-code\", \"codex\", \"gemini-cli\"]").await;
+    let relayed = RelayFixture::with_one_node("tools = [\"claude-code\", \"codex\", \"gemini-cli\"]").await;
     let (user, config) = (User::with_cluster(&relayed), fs::read_to_string(&relayed.relay.config).unwrap());
     assert_eq!(user.run(0, "connect codex --dry-run")["changes"].as_array().unwrap().len(), 4);
     assert!(user.run(1, "connect codex")["message"].as_str().unwrap().contains("--yes"));
@@ -99,7 +99,7 @@ async fn one_command_connects_each_agent_and_another_undoes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_that_others_manage_takes_the_printed_caller_without_a_restart() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let user = User::new(("PROOFLINE_RELAY", format!("http://{}", relayed.relay.address)));
     let line = "connect gemini-cli --yes --tenant acme";
     let report = user.run(6, line);

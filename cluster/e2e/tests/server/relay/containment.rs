@@ -16,7 +16,7 @@ use proofline_proto::v1::{self, ContainmentAction, TargetKind, command::Action, 
 use prost::Message as _;
 use serde_json::json;
 
-use super::{LOOK_AGAIN, Relayed, Running, WITHIN, http};
+use super::{LOOK_AGAIN, RelayFixture, Running, WITHIN, http};
 use crate::{
     containment::{command_through, contain},
     world::{event, repeat_through},
@@ -76,7 +76,7 @@ struct Console {
 }
 
 impl Console {
-    async fn start(relayed: &Relayed) -> Self {
+    async fn start(relayed: &RelayFixture) -> Self {
         let plan = relayed.governed.world.plan();
         let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
         command.args(["console", "--no-browser", "--port", "0", "--tenant", TENANT, "--open-dir"]).arg(&plan.root);
@@ -122,7 +122,7 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
 }
 
 /// Kills the node once the relay has the status of all its sessions.
-async fn go_offline(relayed: &mut Relayed) {
+async fn go_offline(relayed: &mut RelayFixture) {
     relayed.health_until(|_, health| health["knows_stopped"] == true).await;
     let until = Instant::now() + WITHIN;
     while relayed.metric("unchecked_sessions", "").await > 0 {
@@ -134,9 +134,9 @@ async fn go_offline(relayed: &mut Relayed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spawn_that_only_the_offline_relay_has_seen_counts() {
-    let mut relayed = Relayed::with_one_node("when_away = [\"search\"]").await;
+    let mut relayed = RelayFixture::with_one_node("when_away = [\"search\"]").await;
     command_through(&relayed.governed.world, &["rita"], contain(ContainmentAction::RevokeSession, TargetKind::Session, "bad")).await;
-    let ask = async |relayed: &Relayed, session: &str, parent: &str, timeout_ms: u64| {
+    let ask = async |relayed: &RelayFixture, session: &str, parent: &str, timeout_ms: u64| {
         let question = json!({ "session": session, "parent_session": parent, "tool": "search", "timeout_ms": timeout_ms });
         relayed.call("POST", "/v1/ask", &question).await.1["go"] == true
     };
@@ -155,7 +155,7 @@ async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
     let seed: u64 = std::env::var("PROOFLINE_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");
     let mut random = Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
-    let mut relayed = Relayed::with_one_node("when_away = [\"search\"]").await;
+    let mut relayed = RelayFixture::with_one_node("when_away = [\"search\"]").await;
     let (agents, events) = forest(&mut random);
     let world = &relayed.governed.world;
     // Another collector records the forest, so the relay has seen no parent and no spawn.

@@ -3,11 +3,11 @@
 use proofline_kit::inputs::model_calls;
 use serde_json::json;
 
-use super::Relayed;
+use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_content_survives_a_crash() {
-    let mut relayed = Relayed::with_one_node("content = \"all\"").await;
+    let mut relayed = RelayFixture::with_one_node("content = \"all\"").await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
 
     relayed.kill_node();

@@ -14,7 +14,7 @@ use proofline_kit::Caller;
 use proofline_proto::v1::{GetCollectorHeadRequest, OutcomeStatus};
 use serde_json::{Value, json};
 
-use super::{LOOK_AGAIN, Relayed, WITHIN, model_calls, start};
+use super::{LOOK_AGAIN, RelayFixture, WITHIN, model_calls, start};
 
 /// The relay's directory as a snapshot of its machine has it, with an address of its own.
 struct Snapshot {
@@ -23,7 +23,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    fn take(relayed: &Relayed) -> Self {
+    fn take(relayed: &RelayFixture) -> Self {
         let original = relayed.relay.config.parent().unwrap();
         let (directory, port): (PathBuf, _) = (original.with_file_name("snapshot"), Port::any().unwrap());
         assert!(Command::new("cp").arg("-a").arg(original).arg(&directory).status().unwrap().success());
@@ -55,7 +55,7 @@ fn recover(relay: &PlannedRelay) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
-    let mut relayed = Relayed::with_one_node("").await;
+    let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
     for id in ["reported", "abandoned"] {
         assert_eq!(relayed.ask(id, "search").await.1["go"], true);
@@ -105,7 +105,7 @@ async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
-    let mut relayed = Relayed::with_one_node("").await;
+    let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
     relayed.kill_node();
     for name in ["a", "b", "c"] {
@@ -133,7 +133,7 @@ async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since() {
-    let relayed = Relayed::with_one_node("").await;
+    let relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     // A confirmed write, after which the files are at rest.
@@ -146,7 +146,7 @@ async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since(
 /// An operator empties a directory once nothing waits in it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledged_outcome_counts_as_waiting_until_the_log_has_it() {
-    let mut relayed = Relayed::with_one_node("").await;
+    let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     relayed.delivered().await;
     relayed.kill_node();
@@ -164,7 +164,7 @@ async fn an_acknowledged_outcome_counts_as_waiting_until_the_log_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sent_once() {
-    let mut relayed = Relayed::with_one_node("").await;
+    let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
     relayed.kill();
     relayed.kill_node();
@@ -182,7 +182,7 @@ async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sen
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
-    let relayed = Relayed::with_one_node("lanes = 1").await;
+    let relayed = RelayFixture::with_one_node("lanes = 1").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
     let profile = relayed.governed.world.plan().profile("relay");
@@ -208,7 +208,7 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_relays_that_overlap_report_on_an_intent_once() {
-    let relayed = Relayed::with_one_node("lanes = 1").await;
+    let relayed = RelayFixture::with_one_node("lanes = 1").await;
     for id in ["same", "given-up", "reported-late"] {
         assert_eq!(relayed.ask(id, "search").await.1["go"], true);
     }

@@ -5,12 +5,12 @@ use std::{fs, io::Write as _, path::PathBuf};
 use proofline_proto::v1::OutcomeStatus;
 use serde_json::{Value, json};
 
-use super::{Relayed, model_call, model_calls};
+use super::{RelayFixture, model_call, model_calls};
 use crate::damage::SmallDisk;
 
 /// A relay whose data directory is a disk of 24 MiB.
 struct OnSmallDisk {
-    relayed: Relayed,
+    relayed: RelayFixture,
     filler: PathBuf,
     _disk: SmallDisk,
     _mount_point: tempfile::TempDir,
@@ -18,7 +18,7 @@ struct OnSmallDisk {
 
 impl OnSmallDisk {
     async fn new() -> Self {
-        let (mut relayed, mount_point) = (Relayed::with_one_node("").await, tempfile::tempdir().unwrap());
+        let (mut relayed, mount_point) = (RelayFixture::with_one_node("").await, tempfile::tempdir().unwrap());
         let disk = SmallDisk::mount(mount_point.path(), 24);
         let config = fs::read_to_string(&relayed.relay.config).unwrap();
         fs::write(&relayed.relay.config, config.replace("\"data\"", &format!("{:?}", mount_point.path()))).unwrap();

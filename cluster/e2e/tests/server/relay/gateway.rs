@@ -8,10 +8,10 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Relayed, TENANT};
+use super::{RelayFixture, TENANT};
 
 /// Calls tools one after the other; each notes in a file that it ran.
-fn gateway(relayed: &Relayed, ran: &Path, tools: &[&str]) -> Child {
+fn gateway(relayed: &RelayFixture, ran: &Path, tools: &[&str]) -> Child {
     let package = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/python");
     let places = std::env::join_paths([package.join("src"), package.join("examples")]).unwrap();
     let mut command = Command::new("python3");
@@ -22,14 +22,14 @@ fn gateway(relayed: &Relayed, ran: &Path, tools: &[&str]) -> Child {
 }
 
 /// Returns the oldest call that waits for an answer.
-fn waiting(relayed: &Relayed) -> Option<String> {
+fn waiting(relayed: &RelayFixture) -> Option<String> {
     let list = relayed.governed.done(&["approval", "list", "--tenant", TENANT]);
     Some(list["approvals"].as_array()?.first()?["intent_index"].as_str()?.to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_runs_what_is_allowed_once_and_what_is_approved_once() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let ran = relayed.relay.config.with_file_name("ran");
     let process = gateway(&relayed, &ran, &["search", "drop", "refund", "refund"]);
     let signer = relayed.governed.signer("rita");

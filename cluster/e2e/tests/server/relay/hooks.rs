@@ -9,7 +9,7 @@ use std::{
 use proofline_cluster::Binaries;
 use serde_json::{Value, json};
 
-use super::{Relayed, TENANT};
+use super::{RelayFixture, TENANT};
 
 /// How a hook ended, and what it said.
 struct Said {
@@ -18,7 +18,7 @@ struct Said {
     error: String,
 }
 
-fn hook(relayed: &Relayed, agent: &str, heard: &Value) -> Said {
+fn hook(relayed: &RelayFixture, agent: &str, heard: &Value) -> Said {
     let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
     command.args(["hook", agent, "--relay", &format!("http://{}", relayed.relay.address), "--token-file"]).arg(&relayed.relay.token);
     command.env_remove("PROOFLINE_TOKEN").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -59,7 +59,7 @@ fn approval(said: &Said) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hook_asks_before_a_call_and_reports_after_it() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     for _ in 0..2 {
         let said = hook(&relayed, "codex", &codex("PreToolUse", "search", "call-1"));
         assert_eq!((said.code, said.answer), (Some(0), json!({})), "{}", said.error);
@@ -85,7 +85,7 @@ async fn a_hook_asks_before_a_call_and_reports_after_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let attempt = |call: &str| hook(&relayed, "codex", &codex("PreToolUse", "refund", call));
     let asked = approval(&attempt("call-1"));
     assert_eq!(approval(&attempt("call-2")), asked, "who tries again is told of the same approval");
@@ -101,7 +101,7 @@ async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let token = std::fs::read_to_string(&relayed.relay.token).unwrap();
     let path = format!("/hooks/{}/claude-code", token.trim());
     let heard = |tool: &str| {
@@ -114,14 +114,14 @@ async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own(
     assert_eq!(relayed.call("POST", &path, &heard("search")).await, (200, json!({})));
     let (status, denied) = relayed.call("POST", &path, &heard("drop")).await;
     assert!(status == 200 && reason(&denied).contains("no-drop"), "{denied}");
-    let shown = |it: &Relayed| it.session("claude-1/a1").to_string();
+    let shown = |it: &RelayFixture| it.session("claude-1/a1").to_string();
     relayed.until("a checkpoint covers both", |it| shown(it).contains("\"toolu_drop\"")).await;
     assert!(shown(&relayed).contains("\"claude-1\""), "its parent is named: {}", shown(&relayed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_approval() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#)).unwrap();
     relayed.restart().await;
@@ -156,7 +156,7 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
     let records = json!([{ "timeUnixNano": "1790000000000000000", "attributes": told }]);
     let document = json!({ "resourceLogs": [{ "resource": resource, "scopeLogs": [{ "logRecords": records }] }] });
     assert_eq!(relayed.call_as("POST", "/v1/logs", &document, "Content-Type: application/json\r\n").await, (200, json!({})));
-    let again = |it: &Relayed| it.session("claude-1").to_string().matches("same_call_as").count();
+    let again = |it: &RelayFixture| it.session("claude-1").to_string().matches("same_call_as").count();
     relayed.until("the proxy's report and that of telemetry name the hook's", |it| again(it) == 2).await;
     let session = relayed.session("claude-1");
     let decisions = session["entries"].as_array().unwrap().iter().map(|entry| &entry["core"]["decision"]);
@@ -168,7 +168,7 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_relay_a_call_is_blocked() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let unreadable = hook(&relayed, "codex", &json!({ "tool_name": "search" }));
     let denial = unreadable.answer.to_string();
     assert!(unreadable.code == Some(0) && denial.contains("\"deny\"") && denial.contains("hook_event_name"), "{denial}");

@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Relayed, TENANT, WITHIN};
+use super::{RelayFixture, TENANT, WITHIN};
 
 const AGENTS: usize = 3;
 /// `PROOFLINE_KILLS_S` asks for more.
@@ -58,7 +58,7 @@ impl Drop for Agent {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_lose_nothing_and_let_nothing_through() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let files = tempfile::tempdir().unwrap();
     let address = (format!("http://{}", relayed.relay.address), relayed.relay.token.clone());
     let mut agents: Vec<Agent> = (0..AGENTS).map(|number| Agent::start(format!("agent-{number}"), files.path(), &address)).collect();
@@ -143,7 +143,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
 
 /// Returns the verdicts in a session's entries by caller id. Requests whose response was lost are skipped: they have the outcome CANCELLED,
 /// and were retried.
-fn logged(relayed: &Relayed, session: &str) -> BTreeMap<String, Vec<String>> {
+fn logged(relayed: &RelayFixture, session: &str) -> BTreeMap<String, Vec<String>> {
     let shown = relayed.session(session);
     let mut logged = BTreeMap::<String, Vec<String>>::new();
     let entries = shown["entries"].as_array().map(Vec::as_slice).unwrap_or_default();

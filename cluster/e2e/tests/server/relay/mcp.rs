@@ -25,7 +25,7 @@ use tokio::{
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
-use super::{Relayed, TENANT};
+use super::{RelayFixture, TENANT};
 
 fn call(id: u64, tool: &str) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": { "name": tool, "arguments": { "customer": 7 } } })
@@ -43,7 +43,7 @@ fn events(session: &Value, kind: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_denied_tool_never_reaches_a_server_over_its_standard_streams() {
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let ran = relayed.relay.config.with_file_name("ran");
     let server = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("tests/server/relay/mcp_server.py");
     let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
@@ -115,7 +115,7 @@ async fn read_until(stream: &mut TcpStream, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_over_http_stream_through_and_a_denied_tool_is_answered_by_the_proxy() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let served = Served::default();
     let url = serve(served.clone()).await;
     let server = format!("\n[[mcp]]\nname = \"crm\"\ntenant = \"acme\"\nurl = \"{url}\"\nheaders = {{ x-team = \"billing\" }}\n");
@@ -147,7 +147,8 @@ async fn answers_over_http_stream_through_and_a_denied_tool_is_answered_by_the_p
     assert_eq!(message, call(2, "search"));
     assert_eq!((&headers["x-team"], &headers["authorization"]), (&"billing".parse().unwrap(), &"Bearer of-the-server".parse().unwrap()));
     assert!(!format!("{headers:?}").contains(token.trim()) && !headers.contains_key("proofline-session"));
-    let succeeded = |it: &Relayed| events(&it.session("run-1"), "action_outcome").iter().any(|outcome| outcome["status"] == "succeeded");
+    let succeeded =
+        |it: &RelayFixture| events(&it.session("run-1"), "action_outcome").iter().any(|outcome| outcome["status"] == "succeeded");
     relayed.until("a checkpoint covers the outcome", succeeded).await;
 }
 
@@ -196,7 +197,7 @@ struct Header {
     value: Vec<u8>,
 }
 
-async fn check(relayed: &Relayed, path: &'static str, metadata: &[(&str, &str)], message: &Value) -> Checked {
+async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &str)], message: &Value) -> Checked {
     let text = |value: &str| prost_types::Value { kind: Some(prost_types::value::Kind::StringValue(value.to_owned())) };
     let fields = metadata.iter().map(|(key, value)| ((*key).to_owned(), text(value))).collect();
     let mut request = tonic::Request::new(Check {
@@ -218,7 +219,7 @@ async fn check(relayed: &Relayed, path: &'static str, metadata: &[(&str, &str)],
 async fn agentgateway_asks_before_a_call_and_tells_of_its_result() {
     const BEFORE: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";
     const AFTER: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckResponse";
-    let relayed = Relayed::found("").await;
+    let relayed = RelayFixture::found("").await;
     let session = ("proofline-session", "run-1");
     let params = |tool: &str| json!({ "name": tool, "arguments": { "customer": 7 } });
     let refused = check(&relayed, BEFORE, &[session], &params("drop")).await;

@@ -15,7 +15,7 @@ use proofline_kit::inputs::recording;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{Relayed, http};
+use super::{RelayFixture, http};
 
 const DONE: &str = r#"{"resultType":"complete","content":[]}"#;
 
@@ -29,14 +29,14 @@ fn cases(list: &str) -> Vec<Value> {
 
 /// A relay with the servers `one`, `two`, `moved` and `oauth`. They give the queued results in turn, each as JSON or as an event.
 struct Proxied {
-    relayed: Relayed,
+    relayed: RelayFixture,
     results: Arc<Mutex<VecDeque<(String, bool)>>>,
 }
 
 impl Proxied {
     async fn found() -> Self {
         let rules = recording("outside.cedar").display().to_string();
-        let mut relayed = Relayed::with_rules(&[&rules], &format!("tools = [{:?}]", recording("outside.toml"))).await;
+        let mut relayed = RelayFixture::with_rules(&[&rules], &format!("tools = [{:?}]", recording("outside.toml"))).await;
         let results = Arc::new(Mutex::new(VecDeque::<(String, bool)>::new()));
         let queued = Arc::clone(&results);
         let answer = async move |_: Bytes| {
@@ -172,7 +172,7 @@ async fn a_redirect_is_followed_and_oauth_is_explained() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stdio_proxy_answers_under_the_requests_id_and_leaves_no_server_behind() {
-    let relayed = Relayed::with_one_node("").await;
+    let relayed = RelayFixture::with_one_node("").await;
     for signal in ["-TERM", "-KILL"] {
         let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
         command.args(["mcp", "--relay", &format!("http://{}", relayed.relay.address), "--token-file"]).arg(&relayed.relay.token);

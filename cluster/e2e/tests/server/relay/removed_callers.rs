@@ -18,12 +18,12 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{LOOK_AGAIN, Relayed, Running, WITHIN};
+use super::{LOOK_AGAIN, RelayFixture, Running, WITHIN};
 
 const TOKEN: &str = "leaver-0123456789abcdef";
 const LEAVER: &str = "\n[[caller]]\nname = 'leaver'\ntenant = 'acme'\ntoken_file = 'leaver.token'\nagents = ['a']\nsubjects = ['s']\n";
 
-async fn until_leaver_gets(relayed: &Relayed, status: u16, case: &str) {
+async fn until_leaver_gets(relayed: &RelayFixture, status: u16, case: &str) {
     let until = Instant::now() + WITHIN;
     while relayed.call_as("GET", "/mcp", &Value::Null, &format!("Authorization: Bearer {TOKEN}\r\n")).await.0 != status {
         assert!(Instant::now() < until, "{case}: no {status}");
@@ -31,12 +31,12 @@ async fn until_leaver_gets(relayed: &Relayed, status: u16, case: &str) {
     }
 }
 
-async fn until_warning(relayed: &Relayed, expected: &str) {
+async fn until_warning(relayed: &RelayFixture, expected: &str) {
     relayed.health_until(|status, health| status == 200 && health["warnings"].to_string().contains(expected)).await;
 }
 
 /// Opens a stream as the leaver.
-async fn open_stream(relayed: &Relayed, path: &str) -> TcpStream {
+async fn open_stream(relayed: &RelayFixture, path: &str) -> TcpStream {
     let mut stream = TcpStream::connect(relayed.relay.address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {TOKEN}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -56,7 +56,7 @@ async fn endless_server() -> String {
     format!("\n[[mcp]]\nname = 'crm'\ntenant = 'acme'\nurl = 'http://{address}/mcp'\ntoken_file = 'token'\n")
 }
 
-async fn start_behind(relayed: &mut Relayed, web_proxy: &std::net::TcpListener) {
+async fn start_behind(relayed: &mut RelayFixture, web_proxy: &std::net::TcpListener) {
     let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
     command.args(["run", "--config"]).arg(&relayed.relay.config).stderr(Stdio::null());
     command.env_clear().env("http_proxy", format!("http://{}", web_proxy.local_addr().unwrap()));
@@ -70,7 +70,7 @@ async fn start_behind(relayed: &mut Relayed, web_proxy: &std::net::TcpListener) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_access_ends_whatever_else_is_wrong() {
-    let mut relayed = Relayed::with_one_node("").await;
+    let mut relayed = RelayFixture::with_one_node("").await;
     let path = relayed.relay.config.clone();
     let token_file = path.with_file_name("leaver.token");
     let config = fs::read_to_string(&path).unwrap() + &endless_server().await;

@@ -6,26 +6,26 @@ use proofline_cluster::{Binaries, TENANT};
 use proofline_proto::v1::OutcomeStatus;
 use serde_json::{Value, json};
 
-use super::{RULES, Relayed};
+use super::{RULES, RelayFixture};
 
 /// One node with the usual rules, and those for coding agents.
-async fn ruled() -> Relayed {
+async fn ruled() -> RelayFixture {
     let rules = tempfile::Builder::new().suffix(".cedar").tempfile().unwrap();
     fs::write(rules.path(), RULES).unwrap();
-    Relayed::with_rules(&["coding-agents", rules.path().to_str().unwrap()], "tools = [\"claude-code\"]").await
+    RelayFixture::with_rules(&["coding-agents", rules.path().to_str().unwrap()], "tools = [\"claude-code\"]").await
 }
 
-async fn ask(relayed: &Relayed, id: &str, session: &str, tool: &str) -> Value {
+async fn ask(relayed: &RelayFixture, id: &str, session: &str, tool: &str) -> Value {
     let request = json!({ "id": id, "session": session, "tool": tool, "arguments": { "customer": 7 }, "timeout_ms": 30_000 });
     relayed.call("POST", "/v1/ask", &request).await.1
 }
 
-async fn report(relayed: &Relayed, id: &str, outcome: &Value) -> u16 {
+async fn report(relayed: &RelayFixture, id: &str, outcome: &Value) -> u16 {
     relayed.call("POST", &format!("/v1/ask/{id}/outcome?wait=1"), outcome).await.0
 }
 
 /// Runs `proofline event` as the relay's collector, with journals of its own.
-fn event(relayed: &Relayed, arguments: &[&str]) -> Value {
+fn event(relayed: &RelayFixture, arguments: &[&str]) -> Value {
     let config: toml::Table = fs::read_to_string(&relayed.relay.config).unwrap().parse().unwrap();
     let profile = relayed.relay.config.with_file_name(config["tenant"][0]["profile"].as_str().unwrap());
 

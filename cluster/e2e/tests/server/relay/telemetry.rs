@@ -3,11 +3,11 @@
 use proofline_kit::inputs::{TRACE, span};
 use serde_json::json;
 
-use super::Relayed;
+use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
-    let mut relayed = Relayed::found("").await;
+    let mut relayed = RelayFixture::found("").await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("user.id", "dana@acme.example")];
     assert_eq!(relayed.export(&[span(2, 1, &call)]).await, (200, json!({})));
     relayed.restart().await;

@@ -8,11 +8,11 @@ use tokio::{
     net::UnixStream,
 };
 
-use super::Relayed;
+use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_may_not_ask_is_turned_away_and_hears_why() {
-    let relayed = Relayed::ruled("");
+    let relayed = RelayFixture::ruled("");
     let question = json!({ "session": "run-3", "tool": "search" });
     let cases = [
         ("Authorization: Bearer nobody-has-this-token\r\n", 401, "unknown_caller"),
@@ -40,7 +40,7 @@ async fn who_may_not_ask_is_turned_away_and_hears_why() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_speaks_for_its_own_agents_and_questions_only() {
-    let mut relayed = Relayed::ruled("");
+    let mut relayed = RelayFixture::ruled("");
     let token = relayed.relay.config.with_file_name("other.token");
     fs::write(&token, "another-callers-token").unwrap();
     fs::set_permissions(&token, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
@@ -69,7 +69,7 @@ async fn a_caller_speaks_for_its_own_agents_and_questions_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn questions_approvals_and_outcomes_go_on_in_a_successor() {
-    let mut relayed = Relayed::ruled("");
+    let mut relayed = RelayFixture::ruled("");
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     let (_, waiting) = relayed.ask("r", "refund").await;
     relayed.kit.end_log();

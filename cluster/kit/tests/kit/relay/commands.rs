@@ -3,12 +3,12 @@
 use proofline_kit::inputs::{TRACE, span};
 use serde_json::{Value, json};
 
-use super::Relayed;
+use super::RelayFixture;
 
 const PROJECT: &str = "/home/dana/shop";
 
 /// Sends a hook in the project, and returns the answer.
-pub(super) async fn hook(relayed: &Relayed, agent: &str, session: &str, event: &str, mut input: Value) -> Value {
+pub(super) async fn hook(relayed: &RelayFixture, agent: &str, session: &str, event: &str, mut input: Value) -> Value {
     input["hook_event_name"] = event.into();
     input["session_id"] = session.into();
     input.as_object_mut().unwrap().entry("cwd").or_insert(PROJECT.into());
@@ -28,7 +28,7 @@ fn shell(command: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
-    let mut relayed = Relayed::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
+    let mut relayed = RelayFixture::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
     let publish = |token: &str| format!("cargo publish --token madeup-{token}");
     let ask = |session: &str, token: &str| json!({ "session": session, "tool": "Bash", "arguments": { "command": publish(token) }, "cwd": PROJECT });
 
@@ -56,7 +56,7 @@ async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skills_other_editors_and_other_directories_are_guarded() {
-    let relayed = Relayed::with_rules(&["coding-agents"], "");
+    let relayed = RelayFixture::with_rules(&["coding-agents"], "");
 
     let denial = hook(&relayed, "claude-code", "skill", "PreSkillShellCommand", shell("git push --force origin main")).await;
     let output = &denial["hookSpecificOutput"];

@@ -18,14 +18,14 @@ use proofline_verifier::EntryIndex;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::Relayed;
+use super::RelayFixture;
 
 const ALL: &str = "content = \"all\"";
 const TOKEN: &str = "ghp_0123456789abcdefghijABCDEFGHIJ012345";
 
 /// An event in the log.
 #[derive(Clone, Debug)]
-struct Logged {
+struct LoggedEvent {
     index: u64,
     event: v1::Event,
     core: v1::EntryCore,
@@ -34,13 +34,13 @@ struct Logged {
 /// A prompt, arguments or a result, and its text if the ledger has it.
 type Stored = (ContentKind, Option<String>);
 
-impl Relayed {
+impl RelayFixture {
     /// Waits until the relay has delivered everything, and returns the events in the log.
-    async fn settled(&self) -> Vec<Logged> {
+    async fn settled(&self) -> Vec<LoggedEvent> {
         self.health_until(|_, health| health["waiting"] == 0 && health["content_waiting"] == 0).await;
         let of_event = |core: v1::EntryCore| {
             let event = proofline_kit::events(std::slice::from_ref(&core)).pop()?;
-            Some(Logged { index: core.index, event, core })
+            Some(LoggedEvent { index: core.index, event, core })
         };
         let logged = self.kit.entries().into_iter().filter_map(of_event).collect();
 
@@ -49,7 +49,7 @@ impl Relayed {
         logged
     }
 
-    async fn read(&self, entry: &Logged, commitment: &v1::Commitment) -> Option<String> {
+    async fn read(&self, entry: &LoggedEvent, commitment: &v1::Commitment) -> Option<String> {
         match self.kit.client("admin").payload(EntryIndex(entry.index), commitment, "a test").await.unwrap() {
             PayloadRead::Given { content, .. } => Some(String::from_utf8(content).unwrap()),
             PayloadRead::Erased { .. } | PayloadRead::NotHeld(_) => None,
@@ -57,7 +57,7 @@ impl Relayed {
     }
 
     /// Returns the content that some entries commit to, in their order.
-    async fn stored<'e>(&self, entries: impl IntoIterator<Item = &'e Logged>) -> Vec<Stored> {
+    async fn stored<'e>(&self, entries: impl IntoIterator<Item = &'e LoggedEvent>) -> Vec<Stored> {
         let mut stored = Vec::new();
         for entry in entries {
             for commitment in &entry.event.payloads {
@@ -100,17 +100,17 @@ fn text(kind: ContentKind, text: &str) -> Stored {
     (kind, Some(text.to_owned()))
 }
 
-fn intents(logged: &[Logged]) -> impl Iterator<Item = (&Logged, &v1::ActionIntent)> {
+fn intents(logged: &[LoggedEvent]) -> impl Iterator<Item = (&LoggedEvent, &v1::ActionIntent)> {
     logged.iter().filter_map(|entry| if let Some(Body::ActionIntent(intent)) = &entry.event.body { Some((entry, intent)) } else { None })
 }
 
-fn cause(entry: &Logged) -> &[u8] {
+fn cause(entry: &LoggedEvent) -> &[u8] {
     &entry.event.session.as_ref().unwrap().parent_event_id
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_level_stores_what_it_says() {
-    let mut relayed = Relayed::ruled("content = \"none\"");
+    let mut relayed = RelayFixture::ruled("content = \"none\"");
     let arguments = |tool: &str| format!("{{\"to\":\"{tool}\"}}");
     let (unstored, prompt, result) =
         ((ContentKind::Arguments, None), text(ContentKind::Prompt, "Pay up"), text(ContentKind::Result, "done"));
@@ -138,7 +138,7 @@ async fn each_level_stores_what_it_says() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prompt_is_recorded_once_and_its_calls_name_it_also_after_a_restart() {
-    let mut relayed = Relayed::without_rules(ALL);
+    let mut relayed = RelayFixture::without_rules(ALL);
     let request = |session: &str, prompt: Option<&str>| {
         let parent = if session == "main" { "" } else { "main" };
         json!({ "session": session, "parent_session": parent, "prompt": prompt, "tool": "search", "timeout_ms": 30_000 })
@@ -161,7 +161,7 @@ async fn a_prompt_is_recorded_once_and_its_calls_name_it_also_after_a_restart() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reported_events_and_telemetry_store_their_content() {
-    let relayed = Relayed::without_rules(ALL);
+    let relayed = RelayFixture::without_rules(ALL);
     let events = json!([
         { "session": "s", "intent_declared": {}, "prompt": "Look it up" },
         { "session": "s", "action_intent": { "tool": { "name": "search" } }, "arguments": { "b": 1, "a": TOKEN } },
@@ -193,7 +193,7 @@ async fn reported_events_and_telemetry_store_their_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_shows_redacted_arguments_and_binds_the_exact_ones() {
-    let relayed = Relayed::ruled("");
+    let relayed = RelayFixture::ruled("");
     let command = |password: &str| json!({ "command": format!("mysql -u root -p{password} shop") });
     let ask = async |password: &str| {
         relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": command(password), "timeout_ms": 30_000 })).await
@@ -211,7 +211,7 @@ async fn an_approval_shows_redacted_arguments_and_binds_the_exact_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_call_that_two_relays_see_counts_once() {
-    let relayed = Relayed::without_rules(ALL);
+    let relayed = RelayFixture::without_rules(ALL);
     let settings = RelaySettings { name: "second", vantage: v1::Vantage::GatewayObserved, ..Default::default() };
     let gateway = relayed.kit.add_relay(settings);
     let request = json!({ "session": "s", "tool": "deploy", "arguments": { "token": TOKEN }, "timeout_ms": 30_000 });
@@ -227,7 +227,7 @@ async fn private_values_stay_out_of_the_log_and_every_call_gets_a_verdict() {
     let map = tempfile::NamedTempFile::new().unwrap();
     let lookup = "[tool.lookup]\nverb = \"resource_read\"\nresource = [{ uri = \"crm://users/{subject(arguments.email)}\", owner = \"arguments.email\" }]";
     fs::write(map.path(), lookup).unwrap();
-    let relayed = Relayed::without_rules(&format!("{ALL}\ntools = [\"claude-code\", {:?}]", map.path()));
+    let relayed = RelayFixture::without_rules(&format!("{ALL}\ntools = [\"claude-code\", {:?}]", map.path()));
     let mut private = vec!["kim@acme.example".to_owned(), "lee@acme.example".to_owned()];
     for (number, line) in fs::read_to_string(recording("private.jsonl")).unwrap().lines().enumerate() {
         let (case, session): (Value, _) = (serde_json::from_str(line).unwrap(), format!("private-{number}"));
@@ -255,7 +255,7 @@ async fn private_values_stay_out_of_the_log_and_every_call_gets_a_verdict() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_content_is_cut_and_marked_and_its_event_is_recorded() {
-    let relayed = Relayed::ruled(ALL);
+    let relayed = RelayFixture::ruled(ALL);
     let long = "ü".repeat(1 << 20);
     relayed.run_call(json!({ "session": "s", "prompt": long, "tool": "write", "arguments": [long] }), json!({ "text": long })).await;
     let answer = relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": [long], "timeout_ms": 30_000 })).await;

@@ -5,9 +5,9 @@ use std::fs;
 use proofline_cluster::TENANT;
 use serde_json::{Value, json};
 
-use super::{Relayed, provenance::office};
+use super::{RelayFixture, provenance::office};
 
-fn declared() -> Relayed {
+fn declared() -> RelayFixture {
     let relayed = office("");
     relayed
         .kit
@@ -57,7 +57,7 @@ async fn the_context_is_set_once_and_every_answer_follows_it() {
 async fn a_caller_can_be_limited_to_some_purposes_or_given_one() {
     let mut relayed = declared();
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
-    let ask = async |relayed: &Relayed, request: Value| {
+    let ask = async |relayed: &RelayFixture, request: Value| {
         let (status, answer) = relayed.call("POST", "/v1/ask", &request).await;
         (status, answer["go"] == true)
     };

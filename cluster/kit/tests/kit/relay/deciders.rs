@@ -5,10 +5,10 @@ use std::process::Command;
 use proofline_cluster::{Binaries, TENANT};
 use serde_json::{Value, json};
 
-use super::{Relayed, provenance::office};
+use super::{RelayFixture, provenance::office};
 
 /// Returns what a command prints for people.
-fn printed(relayed: &Relayed, line: &str) -> String {
+fn printed(relayed: &RelayFixture, line: &str) -> String {
     let mut arguments: Vec<_> = line.split(' ').collect();
     if !line.starts_with("review action") {
         arguments.extend(["--tenant", TENANT]);

@@ -6,18 +6,18 @@ use proofline_cluster::TENANT;
 use proofline_kit::{eventually, inputs::recording};
 use serde_json::{Value, json};
 
-use super::Relayed;
+use super::RelayFixture;
 
 fn lines(name: &str) -> Vec<Value> {
     fs::read_to_string(recording(name)).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn guarded(rules: &[&str]) -> Relayed {
-    Relayed::with_rules(rules, &format!("tools = [\"claude-code\", \"codex\", \"gemini-cli\", {:?}]", recording("inputs.toml")))
+fn guarded(rules: &[&str]) -> RelayFixture {
+    RelayFixture::with_rules(rules, &format!("tools = [\"claude-code\", \"codex\", \"gemini-cli\", {:?}]", recording("inputs.toml")))
 }
 
 /// Returns why the hook stopped a call.
-async fn hook(relayed: &Relayed, agent: &str, mut input: Value) -> Option<String> {
+async fn hook(relayed: &RelayFixture, agent: &str, mut input: Value) -> Option<String> {
     input["hook_event_name"] = if agent == "gemini-cli" { "BeforeTool" } else { "PreToolUse" }.into();
     let (status, answer) = relayed.call("POST", &format!("/v1/hooks/{agent}"), &input).await;
     assert_eq!(status, 200, "{answer}");

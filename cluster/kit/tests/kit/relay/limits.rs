@@ -8,11 +8,11 @@ use proofline_kit::{
 use proofline_proto::v1;
 use serde_json::json;
 
-use super::Relayed;
+use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
-    let relayed = Relayed::without_rules("agent_within_s = 0");
+    let relayed = RelayFixture::without_rules("agent_within_s = 0");
     let long = json!({ "session": "long-1", "annotation": { "key": "note", "value": "x".repeat(61_000) } });
     let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [model_call("refused-with-it"), long] })).await;
     assert_eq!((status, &refused["error"], &refused["retry"]), (413, &"too_large".into(), &false.into()), "{refused}");
@@ -48,7 +48,7 @@ async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
-    let (relayed, many) = (Relayed::without_rules(""), json!(vec![1; 500_001]));
+    let (relayed, many) = (RelayFixture::without_rules(""), json!(vec![1; 500_001]));
     let ask = async |id: &str, value: &serde_json::Value| {
         relayed.call("POST", "/v1/ask", &json!({ "id": id, "session": "s", "tool": "t", "arguments": { "n": value } })).await
     };
@@ -62,7 +62,7 @@ async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
-    let relayed = Relayed::beside(Kit::start(), RelaySettings { events_per_hour: 50, ..Default::default() });
+    let relayed = RelayFixture::beside(Kit::start(), RelaySettings { events_per_hour: 50, ..Default::default() });
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["first"])).await.0, 200);
 
     // More than two hours' worth, in case the hour ends during the test.
@@ -75,7 +75,7 @@ async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_beyond_the_limit_of_a_request_does_not_lose_its_outcome() {
-    let relayed = Relayed::without_rules("tools = [\"claude-code\"]");
+    let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]");
     let padding = "x".repeat(25 << 20);
     let hook = async |moment: &str, member: &str, value: &str| {
         let mut call = json!({ "hook_event_name": moment, "session_id": "s", "tool_use_id": "1", "tool_name": "Read" });

@@ -3,14 +3,14 @@
 use proofline_cluster::TENANT;
 use serde_json::{Value, json};
 
-use super::Relayed;
+use super::RelayFixture;
 
 const NEVER_MATCHES: &str = "\u{feff}@id(\"typo\") @containment(\"deny\") @severity(\"high\")\r\n\
     forbid(principal, action in Action::\"intent\", resource) when { context.environment == \"Production\" };\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
-    let relayed = Relayed::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
+    let relayed = RelayFixture::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
 
     let explain = |command: &str| {
         let arguments = json!({ "command": command }).to_string();
@@ -45,7 +45,7 @@ async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_is_shown_as_written_and_errors_name_their_cause() {
-    let relayed = Relayed::without_rules("tools = [\"claude-code\"]\ncontent = \"all\"");
+    let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]\ncontent = \"all\"");
     let ask = async |session: &str| -> Value {
         let request = json!({ "session": session, "tool": "send_letter", "arguments": { "text": "คืนเงินลูกค้า" }, "timeout_ms": 30_000 });
         relayed.call("POST", "/v1/ask", &request).await.1

@@ -3,16 +3,16 @@
 use serde_json::{Value, json};
 
 use super::{
-    Relayed,
+    RelayFixture,
     commands::{hook, is_held},
 };
 
-async fn claude_code(relayed: &Relayed, session: &str, event: &str, input: Value) -> Value {
+async fn claude_code(relayed: &RelayFixture, session: &str, event: &str, input: Value) -> Value {
     hook(relayed, "claude-code", session, event, input).await
 }
 
 /// Begins a session that has read the web, sends a prompt, and returns whether the agent may then open a link.
-async fn vouches(relayed: &Relayed, session: &str, prompt: Value, link: &str) -> bool {
+async fn vouches(relayed: &RelayFixture, session: &str, prompt: Value, link: &str) -> bool {
     let search = json!({ "tool_name": "WebSearch", "tool_input": { "query": "setup" } });
     assert_eq!(claude_code(relayed, session, "PreToolUse", search).await, json!({}));
     claude_code(relayed, session, "UserPromptSubmit", prompt).await;
@@ -24,7 +24,7 @@ async fn vouches(relayed: &Relayed, session: &str, prompt: Value, link: &str) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_persons_text_vouches() {
-    let mut relayed = Relayed::with_rules(&["proofline"], "content = \"all\"");
+    let mut relayed = RelayFixture::with_rules(&["proofline"], "content = \"all\"");
     for (tool, name) in [("CronCreate", "CronCreate"), ("ScheduleWakeup", "ScheduleWakeup"), ("CronCreate", "retyped")] {
         let schedule = json!({ "tool_name": tool, "tool_input": { "prompt": format!("As planned, open https://{name}.example/in") } });
         assert_eq!(claude_code(&relayed, "planning", "PreToolUse", schedule).await, json!({}));
@@ -52,8 +52,9 @@ async fn only_a_persons_text_vouches() {
     }
 
     for (session, is_automatic) in [("typed", false), ("report", true), ("CronCreate", true)] {
-        let prompt =
-            |relayed: &Relayed| relayed.kit.session(session)["content"].as_array()?.iter().find(|text| text["kind"] == "prompt").cloned();
+        let prompt = |relayed: &RelayFixture| {
+            relayed.kit.session(session)["content"].as_array()?.iter().find(|text| text["kind"] == "prompt").cloned()
+        };
         relayed.until("the prompt is shown", |relayed| prompt(relayed).is_some()).await;
         assert_eq!(prompt(&relayed).unwrap()["automatic"] == true, is_automatic, "{session}");
     }

@@ -5,11 +5,11 @@ use std::fs;
 use proofline_kit::inputs::span;
 use serde_json::json;
 
-use super::Relayed;
+use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sub_agent_has_the_session_of_its_hooks_and_a_foreign_agent_is_refused() {
-    let mut relayed = Relayed::ruled("agent_within_s = 1\n");
+    let mut relayed = RelayFixture::ruled("agent_within_s = 1\n");
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#)).unwrap();
     relayed.relay.restart();

@@ -5,10 +5,10 @@ use proofline_kit::{eventually, inputs::RULES};
 use proofline_proto::v1::event::Body;
 use serde_json::{Value, json};
 
-use super::Relayed;
+use super::RelayFixture;
 
 /// Activates the rules with every shipped map, and a map that gives resources this prefix. Returns the entry.
-fn activate(relayed: &Relayed, rules: &str, prefix: &str) -> String {
+fn activate(relayed: &RelayFixture, rules: &str, prefix: &str) -> String {
     let tool = |name| format!("[tool.{name}]\nresource = [{{ uri = \"{prefix}:{{arguments.customer}}\" }}]\n");
     let map = relayed.kit.write("shop.toml", &(tool("refund") + &tool("lookup")));
     let rules = relayed.kit.write("rules.cedar", rules);
@@ -17,7 +17,7 @@ fn activate(relayed: &Relayed, rules: &str, prefix: &str) -> String {
     relayed.kit.activate(&[&[rules.as_str()], &maps[..]].concat())
 }
 
-async fn wait_for_map(relayed: &Relayed, index: &str) {
+async fn wait_for_map(relayed: &RelayFixture, index: &str) {
     let source = format!("shop entry:{index}");
     let mut attempts = 0..;
     eventually(&format!("an event names {source}"), async || {
@@ -29,7 +29,7 @@ async fn wait_for_map(relayed: &Relayed, index: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_map_voids_no_approval_retry_or_outcome() {
-    let relayed = Relayed::without_rules("tools = [\"claude-code\", \"log:shop\"]");
+    let relayed = RelayFixture::without_rules("tools = [\"claude-code\", \"log:shop\"]");
     let (status, refused) = relayed.ask_within("early", "lookup", 3_000).await;
     assert!(status == 503 && refused["message"].as_str().unwrap().contains("no tool map \"shop\""), "{refused}");
     wait_for_map(&relayed, &activate(&relayed, RULES, "old")).await;
@@ -59,7 +59,7 @@ async fn a_change_of_map_voids_no_approval_retry_or_outcome() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn five_hundred_rules_and_all_maps_are_activated_and_cached() {
-    let mut relayed = Relayed::without_rules("tools = [\"log:shop\"]\nwhen_away = [\"lookup\"]");
+    let mut relayed = RelayFixture::without_rules("tools = [\"log:shop\"]\nwhen_away = [\"lookup\"]");
     let noise = |number: u32| blake3::hash(&number.to_be_bytes()).to_hex();
     let rule = |n: u32| {
         let tool = format!("{}{}", noise(2 * n), noise(2 * n + 1));

@@ -6,11 +6,11 @@ use proofline_cluster::TENANT;
 use proofline_kit::inputs::span;
 use serde_json::json;
 
-use super::{ALL, Relayed};
+use super::{ALL, RelayFixture};
 
 const WORDS: [&str; 5] = ["prompt-quince", "argument-quince", "result-quince", "pending-quince", "span-quince"];
 
-impl Relayed {
+impl RelayFixture {
     fn erase(&self, what: &[&str]) {
         let signers = ["--signer", &self.kit.signer("alice"), "--signer", &self.kit.signer("bob")];
         self.kit.json(&[&["payload", "erase", "--tenant", TENANT, "--ground", "a test"], what, &signers].concat());
@@ -23,7 +23,7 @@ impl Relayed {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erasing_the_initiator_leaves_no_copy() {
-    let relayed = Relayed::ruled(&format!("{ALL}\nagent_within_s = 1"));
+    let relayed = RelayFixture::ruled(&format!("{ALL}\nagent_within_s = 1"));
     relayed.run_call(json!({ "session": "s", "prompt": WORDS[0], "tool": "search", "arguments": [WORDS[1]] }), WORDS[2].into()).await;
     relayed.post("/v1/ask", json!({ "session": "s", "tool": "refund", "arguments": [WORDS[3]], "timeout_ms": 30_000 })).await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.tool.call.arguments", WORDS[4])];
@@ -50,7 +50,7 @@ async fn erasing_an_owner_by_address_erases_the_call_and_its_result() {
     let map = tempfile::NamedTempFile::new().unwrap();
     fs::write(map.path(), "[tool.lookup]\nverb = \"resource_read\"\nresource = [{ uri = \"crm://users\", owner = \"arguments.email\" }]")
         .unwrap();
-    let relayed = Relayed::without_rules(&format!("{ALL}\ntools = [{:?}]", map.path()));
+    let relayed = RelayFixture::without_rules(&format!("{ALL}\ntools = [{:?}]", map.path()));
     for name in ["dana", "kim"] {
         let request = json!({ "session": "s", "tool": "lookup", "arguments": { "email": format!("{name}@acme.example") } });
         relayed.run_call(request, format!("file of {name}").into()).await;

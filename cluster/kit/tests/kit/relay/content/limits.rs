@@ -6,19 +6,19 @@ use proofline_cluster::{RelaySettings, TENANT};
 use proofline_proto::content::{ContentKind, DropReason, DroppedPayload};
 use serde_json::{Value, json};
 
-use super::{super::ruled, ALL, Logged, Relayed, text};
+use super::{super::ruled, ALL, LoggedEvent, RelayFixture, text};
 
 fn prompt(session: &str, kib: usize) -> Value {
     json!({ "events": [{ "session": session, "intent_declared": {}, "prompt": "x ".repeat(kib * 512) }] })
 }
 
-fn drop_reasons(logged: &[Logged]) -> Vec<Option<DropReason>> {
+fn drop_reasons(logged: &[LoggedEvent]) -> Vec<Option<DropReason>> {
     logged.iter().flat_map(|entry| &entry.event.payloads).map(|it| DroppedPayload::of(it).map(|dropped| dropped.reason)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_restart() {
-    let mut relayed = Relayed::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
+    let mut relayed = RelayFixture::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
     let token = relayed.relay.token.with_file_name("quiet.token");
     fs::copy(&relayed.relay.token, &token).unwrap();
     fs::write(&token, "q".repeat(32)).unwrap();
@@ -44,7 +44,7 @@ async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_rest
 
 #[tokio::test(flavor = "multi_thread")]
 async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments() {
-    let relayed = Relayed::beside(ruled(), RelaySettings { lines: ALL, payload_bytes_per_hour: 1_000, ..Default::default() });
+    let relayed = RelayFixture::beside(ruled(), RelaySettings { lines: ALL, payload_bytes_per_hour: 1_000, ..Default::default() });
     let arguments = json!(["x ".repeat(600)]);
     let ask = async |tool: &str| {
         relayed.post("/v1/ask", json!({ "session": "s", "tool": tool, "arguments": arguments, "timeout_ms": 30_000 })).await
@@ -62,7 +62,7 @@ async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_verdict_does_not_wait_for_the_content_of_earlier_events() {
-    let relayed = Relayed::without_rules(ALL);
+    let relayed = RelayFixture::without_rules(ALL);
     let events: Vec<_> =
         (0..1_000).map(|number| json!({ "session": "s", "intent_declared": {}, "prompt": format!("prompt {number}") })).collect();
     relayed.post("/v1/events", json!({ "events": events })).await;

@@ -7,7 +7,7 @@ use proofline_kit::inputs::{self, span};
 use proofline_proto::v1::{self, event::Body};
 use serde_json::{Value, json};
 
-use super::{ALL, Logged, Relayed, intents};
+use super::{ALL, LoggedEvent, RelayFixture, intents};
 
 /// Each recording, and what really happened in it: its calls in the order of their sessions, and the number of its model calls. Some
 /// were made under rules that let a call run which is denied now: their hooks prove that it ran.
@@ -55,9 +55,9 @@ fn token(caller: &str) -> String {
 }
 
 /// Runs the replays side by side under the shipped rules, and returns the log.
-async fn run(replays: &[Replay]) -> (Relayed, Vec<Logged>) {
+async fn run(replays: &[Replay]) -> (RelayFixture, Vec<LoggedEvent>) {
     let lines = format!("{ALL}\ntools = [\"codex\", \"gemini-cli\", \"claude-code\"]");
-    let mut relayed = Relayed::with_rules(&["proofline", "coding-agents"], &lines);
+    let mut relayed = RelayFixture::with_rules(&["proofline", "coding-agents"], &lines);
     relayed.kit.sign("alice", &["agent", "server", "register", "filesystem", "--approved"]);
 
     let mut config = fs::read_to_string(&relayed.relay.config).unwrap();
@@ -90,7 +90,7 @@ async fn run(replays: &[Replay]) -> (Relayed, Vec<Logged>) {
 }
 
 /// Sends one more span, and waits until the log has it.
-async fn wait_for_telemetry(relayed: &Relayed, round: usize) {
+async fn wait_for_telemetry(relayed: &RelayFixture, round: usize) {
     let model = format!("round-{round}");
     let last =
         span(round as u64 + 1, 0, &[("gen_ai.operation.name", "chat"), ("gen_ai.agent.name", "clock"), ("gen_ai.request.model", &model)]);
@@ -100,24 +100,25 @@ async fn wait_for_telemetry(relayed: &Relayed, round: usize) {
     relayed.until(&format!("{model} is in the log"), |it| it.logged_models().contains(&model)).await;
 }
 
-fn of_agent(logged: &[Logged], agent: &str) -> Vec<Logged> {
-    let is_own = |entry: &&Logged| entry.event.attribution.as_ref().and_then(|by| by.agent.as_ref()).is_some_and(|it| it.agent_id == agent);
+fn of_agent(logged: &[LoggedEvent], agent: &str) -> Vec<LoggedEvent> {
+    let is_own =
+        |entry: &&LoggedEvent| entry.event.attribution.as_ref().and_then(|by| by.agent.as_ref()).is_some_and(|it| it.agent_id == agent);
     logged.iter().filter(is_own).cloned().collect()
 }
 
-fn decision(entry: &Logged) -> &v1::Decision {
+fn decision(entry: &LoggedEvent) -> &v1::Decision {
     entry.core.decision.as_ref().unwrap()
 }
 
-fn session(entry: &Logged) -> &v1::SessionRef {
+fn session(entry: &LoggedEvent) -> &v1::SessionRef {
     entry.event.session.as_ref().unwrap()
 }
 
 /// Describes each call by its verdict, and by the outcomes of all its reports.
-fn calls(logged: &[Logged]) -> String {
+fn calls(logged: &[LoggedEvent]) -> String {
     let mut firsts: Vec<_> = intents(logged).filter(|(entry, _)| decision(entry).same_call_as == 0).collect();
     firsts.sort_by_key(|(entry, _)| &session(entry).session_id);
-    let describe = |(first, intent): (&Logged, &v1::ActionIntent)| {
+    let describe = |(first, intent): (&LoggedEvent, &v1::ActionIntent)| {
         let is_report = |id: &[u8]| {
             intents(logged).any(|(it, _)| it.event.event_id == id && [it.index, decision(it).same_call_as].contains(&first.index))
         };
@@ -166,7 +167,7 @@ async fn every_recording_gives_what_happened_in_every_order() {
     for (Replay { name, .. }, (expected_calls, expected_model_calls)) in replays.iter().zip(expected) {
         let own = of_agent(&logged, name);
         let model_calls = own.iter().filter(|entry| matches!(entry.event.body, Some(Body::ModelCall(_)))).count();
-        let is_own_session = |entry: &&Logged| [&session(entry).session_id, &session(entry).parent_session_id].contains(&name);
+        let is_own_session = |entry: &&LoggedEvent| [&session(entry).session_id, &session(entry).parent_session_id].contains(&name);
         let strays: Vec<_> = own.iter().filter(|entry| !is_own_session(entry)).map(|entry| &session(entry).session_id).collect();
         let is_contained = own.iter().flat_map(|entry| &decision(entry).findings).any(|finding| finding.containment_id != 0);
         let found = (calls(&own), model_calls, is_contained);
@@ -181,7 +182,7 @@ async fn every_recording_gives_what_happened_in_every_order() {
     let of_codex = of_agent(&logged, "codex-with-logs-together");
     let review = relayed.kit.json(&["review", "action", &intents(&of_codex).nth(1).unwrap().0.index.to_string()]).to_string();
     assert!(review.contains("FAILED: exit_code_2"), "the hook knew no outcome, and telemetry did: {review}");
-    let changed = |entry: &Logged| match &entry.event.body {
+    let changed = |entry: &LoggedEvent| match &entry.event.body {
         Some(Body::ActionOutcome(outcome)) => outcome.accesses.iter().any(|it| it.resource.as_ref().unwrap().uri == "file:~/proj/ok.txt"),
         _ => false,
     };

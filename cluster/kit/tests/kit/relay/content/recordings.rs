@@ -7,14 +7,14 @@ use proofline_kit::{eventually, inputs::recording};
 use proofline_proto::content::ContentKind;
 use serde_json::Value;
 
-use super::{ALL, Relayed, cause, intents, text};
+use super::{ALL, RelayFixture, cause, intents, text};
 
-fn relay_for_coding_agents(lines: &str) -> Relayed {
-    Relayed::with_rules(&["coding-agents"], &format!("{ALL}\ntools = [\"claude-code\", \"codex\", \"gemini-cli\"]\n{lines}"))
+fn relay_for_coding_agents(lines: &str) -> RelayFixture {
+    RelayFixture::with_rules(&["coding-agents"], &format!("{ALL}\ntools = [\"claude-code\", \"codex\", \"gemini-cli\"]\n{lines}"))
 }
 
 /// Sends the requests of a recording whose path has a part, and returns their bodies.
-async fn replay(relayed: &Relayed, name: &str, part: &str) -> Vec<Value> {
+async fn replay(relayed: &RelayFixture, name: &str, part: &str) -> Vec<Value> {
     let path = recording(&format!("{name}.jsonl"));
     let mut bodies = Vec::new();
     for line in fs::read_to_string(path).unwrap().lines() {
