@@ -3,10 +3,14 @@
 
 CACHE ?= $(HOME)/.cache/proofline
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
-ROCKSDB := $(CACHE)/rocksdb/current
+ROCKSDB = $(CACHE)/rocksdb/current
 export ROCKSDB_LIB_DIR = $(ROCKSDB)/lib
 export ROCKSDB_INCLUDE_DIR = $(ROCKSDB)/include
 export ROCKSDB_STATIC = 1
+
+# Packages and benchmarks link a fully optimised RocksDB, and jemalloc.
+package bench bench-compare bench-core bench-index: ROCKSDB = $(CACHE)/rocksdb/optimised
+RELEASE := --release --features proofline-node/jemalloc,proofline-relay/jemalloc
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -133,7 +137,8 @@ bench-console: build ## time the first view of the console's screens on a millio
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js
 
-bench-index: setup ## time the console's index on ten million synthetic entries
+bench-index: ## time the console's index on ten million synthetic entries
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo bench --package proofline-index --bench index
 
 alone: setup ## check that each package compiles by itself, as `cargo install` builds it
@@ -160,8 +165,8 @@ kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILL
 	PROOFLINE_KILLS_S=$(or $(KILLS_S),600) cargo test --workspace --test server kills_lose_nothing -- --nocapture
 
 package: ## write a tarball, a Debian package and a container image
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
-	cargo build --release $(PROGRAMS)
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package optimised
+	cargo build $(RELEASE) $(PROGRAMS)
 	verifier/page/build.sh release
 	cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
 
@@ -204,15 +209,16 @@ fuzz: ## fuzz what the verifier and the tool maps read, a minute for each of eig
 		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$reader $(CARGO_TARGET_DIR)/fuzz/$$reader $(CURDIR)/client/rules/tools \
 			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=20000 -timeout=5 || exit 1; done
 
-bench-core: setup ## micro-benchmarks without a cluster: apply, trees, proofs, verification, traces of agents
+bench-core: ## micro-benchmarks without a cluster: apply, trees, proofs, verification, traces of agents
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo bench --package proofline-benches --bench core --bench traces
 
 bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-results.json
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench
-	cargo build --workspace --release --bin proofline-bench --bin proofline-node
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
+	cargo build $(RELEASE) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
 
 bench-compare: ## measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench
-	cargo build --workspace --release --bin proofline-bench --bin proofline-node
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
+	cargo build $(RELEASE) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)

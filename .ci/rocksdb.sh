@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Compiles the RocksDB that the crate `librocksdb-sys` holds into DIRECTORY/lib and DIRECTORY/include.
 #
-#   .ci/rocksdb.sh DIRECTORY
+#   .ci/rocksdb.sh DIRECTORY OPTIMISATION
 #
-# The flags and the sources are those of the crate's own build script, with -O2 as in RocksDB's own releases. One compiler run
-# takes 24 sources, so that the headers, which cost more than the sources themselves, are read 15 times instead of 344 times.
+# The flags and the sources are those of the crate's own build script. One compiler run takes 24 sources, so that the headers,
+# which cost more than the sources themselves, are read 15 times instead of 344 times.
 set -euo pipefail
 
 target="$1"
+optimisation="$2"
 here="$(cd "$(dirname "$0")/.." && pwd)"
 work="$target.partial"
 sources_in_unit=24
@@ -26,7 +27,7 @@ lz4="$(crate_directory lz4-sys)/liblz4/lib"
 sources="$(grep -v '^util/build_version.cc$' "$crate/rocksdb_lib_sources.txt" | sed 's|^|rocksdb/|'; echo build_version.cc)"
 echo "$sources" | sed 's/.*/#include "&"/' | split --lines "$sources_in_unit" --numeric-suffixes --additional-suffix .cc - "$work/units/"
 
-flags=(-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -include cstdint -w
+flags=(-std=c++20 "$optimisation" -fPIC -ffunction-sections -fdata-sections -include cstdint -w
   -I . -I rocksdb -I rocksdb/include -I "$lz4"
   -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
   -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)

@@ -2,7 +2,7 @@
 # Prepares a machine for building Proofline, and says what it does:
 #   1. the Debian packages that are missing; if it cannot install them, it names them and the command;
 #   2. for `wasm` and `package`, the target by which the verifier is compiled for browsers (wasm32-unknown-unknown);
-#   3. librocksdb.a, compiled once per machine into a cache that every cargo profile then links.
+#   3. librocksdb.a, compiled once per machine into a cache.
 # Safe to run again: each step is skipped when its result is there.
 #
 #   .ci/setup.sh           what building and testing need
@@ -13,6 +13,8 @@
 #   .ci/setup.sh package   also what packages are made with
 #   .ci/setup.sh lintian   also what checks a package against Debian's policy
 #   .ci/setup.sh outside   also Prometheus and rsyslog
+#
+# A second argument `optimised` asks for the RocksDB of packages and benchmarks.
 set -euo pipefail
 
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
@@ -68,15 +70,29 @@ fi
 
 # The version comes from the lockfile: another RocksDB gets another directory.
 version="$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/[^0-9A-Za-z.+-]/, "", $3); print $3 }' "$here/Cargo.lock")"
-rocksdb="$cache/rocksdb/$version"
+
+# -O2 is what RocksDB's own releases use, and -Og compiles in half the time. Development uses the optimised one if it is there.
+name="$version"
+optimisation=-O2
+if [ "${2:-}" != optimised ] && [ ! -f "$cache/rocksdb/$version/lib/librocksdb.a" ]; then
+  name="$version-dev"
+  optimisation=-Og
+fi
+
+rocksdb="$cache/rocksdb/$name"
 if [ ! -f "$rocksdb/lib/librocksdb.a" ]; then
-  echo "setup: compiling RocksDB ($version) once for this machine"
+  echo "setup: compiling RocksDB ($name) once for this machine"
   mkdir -p "$cache/rocksdb"
   began=$SECONDS
-  "$here/.ci/rocksdb.sh" "$rocksdb"
-  # Measured on two cores, where the programs took a little over twice as long as RocksDB.
+  "$here/.ci/rocksdb.sh" "$rocksdb" "$optimisation"
+
+  # Measured on two cores.
   took=$((SECONDS - began))
-  echo "setup: RocksDB took $(((took + 30) / 60)) min; a first build of the programs takes about $(((took * 9 / 4 + 30) / 60)) min"
+  estimate=""
+  [ "$optimisation" = -O2 ] || estimate="; a first build of the programs takes about $(((took * 7 / 2 + 30) / 60)) min"
+  echo "setup: RocksDB took $(((took + 30) / 60)) min$estimate"
 fi
-ln -sfn "$version" "$cache/rocksdb/current"
+
+ln -sfn "$name" "$cache/rocksdb/current"
+[ "$optimisation" != -O2 ] || ln -sfn "$name" "$cache/rocksdb/optimised"
 echo "setup: ready (RocksDB in $rocksdb)"

@@ -20,6 +20,7 @@ use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::Tls;
 use proofline_joining::CaCommand;
 use proofline_ledger::limits::APPLY_VERSION;
+use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Includes the commit, if the build knows it.

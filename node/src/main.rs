@@ -18,6 +18,7 @@ use proofline_node::{
     exit::ExitCode,
     server::{self, InitMode, NodeError},
 };
+use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -34,6 +35,7 @@ const COMMIT: &str = match option_env!("PROOFLINE_COMMIT") {
 };
 
 /// A node constantly makes small, short-lived allocations on many threads.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use proofline_workspace_hack as _;
+
 /// With the commit, when the build knows it.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     Some(version) => version,

@@ -8,6 +8,7 @@ use std::{
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup};
+use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -58,6 +59,7 @@ enum Command {
 }
 
 /// Authorization requests make many small allocations on many threads.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
