@@ -39,26 +39,29 @@ build-tests: setup
 	cargo build $(PROGRAMS) --examples --tests $(TIMINGS)
 
 # Half of the tests wait for a node or a relay most of the time.
-test e2e faults: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
+test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
+test: build-tests ## the quick tests: pure ones, those on the kit, the simulation, and a few of three real nodes
+	.ci/test.sh -- --skip planted::
 
-test: build-tests ## the quick tests: pure ones, those on the kit, and the simulation
-	.ci/test.sh --
-
-.PHONY: build-e2e e2e faults
-E2E := --test server --test guides --test clusters
-# The modules of `--test clusters` that need planted bugs.
-PLANTED := evil:: planted:: log_changes::
+.PHONY: build-e2e e2e e2e-clusters faults
+E2E := --test server --test clusters
+# The tests in those that inject faults or load, or need planted bugs.
+FAULTS := evil:: load:: log_changes:: planted:: relay::kills:: slow_link::
+e2e-clusters faults: export RUST_TEST_THREADS = 1
 
 build-e2e: setup
 	cargo build $(PROGRAMS) --examples $(E2E) $(TIMINGS)
 
-e2e: build-e2e ## the tests that need processes, signals or disks; lists those that it skips
-	.ci/test.sh $(E2E) -- $(addprefix --skip ,$(PLANTED))
+e2e: e2e-clusters python-relay browser ## the tests that need processes, signals, disks or a browser; lists those that it skips
+.NOTPARALLEL:
+
+e2e-clusters: build-e2e
+	.ci/test.sh $(E2E) -- $(addprefix --skip ,$(FAULTS))
 
 acceptance: faults
-faults: setup ## inject faults into real clusters, and check that planted bugs are caught; most of it needs root
+faults: setup ## inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
 	cargo build $(PROGRAMS) --bin proofline-node-planted
-	status=0; .ci/test.sh --test clusters -- $(PLANTED) || status=$$?; .ci/test.sh --test harness -- && exit $$status
+	status=0; .ci/test.sh $(E2E) --test pure -- $(FAULTS) || status=$$?; .ci/test.sh --test harness -- && exit $$status
 
 fmt: ## check the formatting
 	cargo fmt --all --check
@@ -155,11 +158,21 @@ python-relay: setup build ## test the Python package against a real relay
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, each package by itself, `test`, `e2e`, browser tests, the package, the manual
+check: setup ## what CI runs: format, lints, each package by itself, `test`, `e2e`, the manual
 	.ci/check.sh
 
-released: setup build ## try what the releases left in a directory with today's programs (FROM=DIRECTORY)
+ifdef FROM
+released: setup build
+	@test -d $(FROM) || { echo "released: $(FROM) is no directory" >&2; exit 1; }
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
+else
+released: setup ## build the releases from their commits, and try them with today's programs; FROM=DIRECTORY names prebuilt ones
+	.ci/releases.sh $(CACHE)/releases
+	cargo build $(PROGRAMS)
+	PROOFLINE_RELEASED=$(CACHE)/releases cargo test --workspace --test released -- \
+		contract::a_plan contract::the_relay imports:: mixed:: packages:: rules::the_rule_packs upgrade::
+	@echo "released: SKIPPED the tests of large recorded data, which only FROM has. \`make test\` opens a small archive of each release"
+endif
 
 kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
 	PROOFLINE_KILLS_S=$(or $(KILLS_S),600) cargo test --workspace --test server kills_lose_nothing -- --nocapture

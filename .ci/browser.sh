@@ -24,5 +24,5 @@ if [ $# -gt 1 ]; then
 else
   node_modules/.bin/eslint --max-warnings 0 .
   node_modules/.bin/tsc
-  node --test --test-concurrency=2 --test-reporter=spec ./*.test.js
+  node --test --test-concurrency=1 --test-reporter=spec ./*.test.js
 fi

@@ -31,6 +31,8 @@ flags=(-std=c++20 "$optimisation" -fPIC -ffunction-sections -fdata-sections -inc
   -I . -I rocksdb -I rocksdb/include -I "$lz4"
   -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
   -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
+# xxHash forces inlining that -Og cannot do.
+[ "$optimisation" != -Og ] || flags+=(-DXXH_NO_INLINE_HINTS=1)
 [ "$(uname -m)" != x86_64 ] || flags+=(-msse2)
 
 cd "$crate"

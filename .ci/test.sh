@@ -6,14 +6,14 @@
 # A test that needs root has `#[ignore = "needs root"]`. One that reads other people's recordings has `with_recordings` in its name.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export PROOFLINE_RECORDINGS="$(realpath --canonicalize-missing "${PROOFLINE_RECORDINGS:-../shared/data}")"
+[ -z "${PROOFLINE_RECORDINGS:-}" ] || PROOFLINE_RECORDINGS="$(realpath --canonicalize-missing "$PROOFLINE_RECORDINGS")"
 log="$(mktemp)"
 trap 'rm -f "$log"' EXIT
 
 run=(cargo test --workspace --no-fail-fast "$@" --skip acceptance::)
 options=()
 [ "$(id -u)" -ne 0 ] || options+=(--include-ignored)
-has_recordings() { [ -f "$PROOFLINE_RECORDINGS/airline-otlp.jsonl.gz" ]; }
+has_recordings() { [ -n "${PROOFLINE_RECORDINGS:-}" ] && [ -f "$PROOFLINE_RECORDINGS/airline-otlp.jsonl.gz" ]; }
 has_recordings || options+=(--skip with_recordings)
 status=0
 "${run[@]}" "${options[@]}" | tee "$log" || status=$?
@@ -23,7 +23,7 @@ as_root="$(sed -n 's/^test \(.*\) \.\.\. ignored, needs root$/  \1/p' "$log")"
 
 with_recordings="$(has_recordings || "${run[@]}" --list 2>/dev/null | sed -n 's/^\(.*with_recordings.*\): test$/  \1/p')"
 if [ -n "$with_recordings" ]; then
-  echo "test: SKIPPED these tests, because $PROOFLINE_RECORDINGS has no airline-otlp.jsonl.gz (CONTRIBUTING.md, \"Recordings\"):"
+  echo "test: SKIPPED these tests, because PROOFLINE_RECORDINGS names no directory with airline-otlp.jsonl.gz (CONTRIBUTING.md, \"Recordings\"):"
   echo "$with_recordings"
 fi
 

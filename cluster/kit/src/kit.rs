@@ -1,15 +1,8 @@
 //! The node of a test, its clock, and its publication of checkpoints.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    sync::atomic::{AtomicBool, Ordering},
-    thread,
-    time::Duration,
-};
+use std::{path::Path, process::Command, time::Duration};
 
-use proofline_client::{Client, Profile, RetryPolicy};
+use proofline::CapturedOutput;
 use proofline_cluster::{Plan, PlannedRelay, RelaySettings, Tls};
 use proofline_node::{
     config::{Config, ConfigSource},
@@ -20,10 +13,12 @@ use proofline_proto::{clock::TestClock, v1};
 use tempfile::TempDir;
 
 use crate::{
+    api::Api as _,
+    fixture::Fixture,
     log,
+    publisher::{Publishing, publish},
     relay::Relay,
     service::{Service, block_on, outside_runtime},
-    wait::{POLL_INTERVAL, TIMEOUT},
 };
 
 /// A ledger of one node, with the operators and identities of a development cluster.
@@ -47,48 +42,49 @@ impl Kit {
     /// Founds a ledger, and publishes its first checkpoint.
     #[must_use]
     pub fn start() -> Self {
-        Self::prepared_by(|plan| drop(server::initialise(&node_config(plan), InitMode::Bootstrap).unwrap()))
+        Self::prepared(Tls::Mutual, |_| ())
+    }
+
+    /// Like [`Self::start`], for a ledger that begins under an earlier apply version.
+    #[must_use]
+    pub fn with_apply_version(version: u32) -> Self {
+        Self::prepared(Tls::Mutual, |plan| plan.begin_under(version).unwrap())
+    }
+
+    /// Like [`Self::start`], for a test that speaks to the node without TLS.
+    #[must_use]
+    pub fn without_tls() -> Self {
+        Self::prepared(Tls::Off, |_| ())
+    }
+
+    fn prepared(tls: Tls, prepare: impl FnOnce(&Plan)) -> Self {
+        Self::with_files(tls, |plan| {
+            prepare(plan);
+            server::initialise(&node_config(plan), InitMode::Bootstrap).unwrap();
+        })
     }
 
     /// Continues a development cluster of one node. The archive has its keys, genesis, policy and data, and it gets new certificates.
     #[must_use]
     pub fn open(archive: &Path) -> Self {
-        Self::prepared_by(|plan| {
+        Self::with_files(Tls::Mutual, |plan| {
             let mut tar = Command::new("tar");
             tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(&plan.root);
             assert!(tar.status().unwrap().success(), "cannot unpack {}", archive.display());
         })
     }
 
-    fn prepared_by(prepare: impl FnOnce(&Plan)) -> Self {
+    fn with_files(tls: Tls, write: impl FnOnce(&Plan)) -> Self {
         let clock = TestClock::default();
         clock.enter();
 
         let directory = tempfile::tempdir().unwrap();
-        let plan = Plan::create(directory.path(), 1, Tls::Mutual).unwrap();
-        prepare(&plan);
+        let plan = Plan::create(directory.path(), 1, tls).unwrap();
+        write(&plan);
 
         let mut kit = Self { node: None, plan, clock, _directory: directory };
         kit.start_node();
         kit
-    }
-
-    /// Returns its files: keys, profiles and the trust policy.
-    #[must_use]
-    pub fn plan(&self) -> &Plan {
-        &self.plan
-    }
-
-    /// Returns a path in its directory, which is removed with it.
-    #[must_use]
-    pub fn path(&self, name: &str) -> String {
-        self.plan.root.join(name).display().to_string()
-    }
-
-    /// Writes a file in its directory, and returns the path.
-    pub fn write(&self, name: &str, text: &str) -> String {
-        fs::write(self.path(name), text).unwrap();
-        self.path(name)
     }
 
     /// Moves the clock of the node, its relays and the command line ahead.
@@ -101,25 +97,19 @@ impl Kit {
     /// Publishes a checkpoint and a state commitment over every entry so far. Until then no reader sees those entries.
     pub fn publish(&self) {
         let node = self.node.as_ref().expect("the node is stopped");
-        assert!(node.publish(), "the node has ended");
+        assert!(publish(&node.publisher), "the node has ended");
     }
 
-    /// Publishes, and continues to while a function runs that may wait for a checkpoint over its own entries.
-    pub fn while_publishing<T: Send>(&self, run: impl FnOnce() -> T + Send) -> T {
-        let Some(node) = &self.node else { return outside_runtime(run) };
-        self.publish();
+    /// Runs `proofline` within this process, with the profile of an identity.
+    pub fn proofline_as(&self, identity: &str, arguments: &[&str]) -> CapturedOutput {
+        let profile = self.plan.profile(identity).display().to_string();
+        let line = [&["proofline", "--profile", &profile], arguments].concat();
+        self.while_publishing(|| proofline::capture(&line))
+    }
 
-        let is_over = AtomicBool::new(false);
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) && node.publish() {
-                    thread::sleep(POLL_INTERVAL);
-                }
-            });
-
-            let _also_on_panic = SetOnDrop(&is_over);
-            outside_runtime(run)
-        })
+    fn while_publishing<T: Send>(&self, run: impl FnOnce() -> T + Send) -> T {
+        let _publishing = self.keep_publishing();
+        outside_runtime(run)
     }
 
     /// Drops the node's tasks wherever they are. Unlike after `kill -9`, destructors close its databases.
@@ -135,16 +125,10 @@ impl Kit {
         let service = Service::start(|runtime, stop| Ok(server::run_in_test(config, runtime, schedule, &stop)?));
 
         let mut node = Node { service, publisher };
-        if !node.publish() {
+        if !publish(&node.publisher) {
             panic!("the node has ended: {:?}", node.service.stop());
         }
         self.node = Some(node);
-    }
-
-    /// Connects as an identity of the plan, such as `admin` or `auditor`. Call it within a runtime.
-    #[must_use]
-    pub fn client(&self, identity: &str) -> Client {
-        Client::connect(&Profile::load(&self.plan.profile(identity)).unwrap(), RetryPolicy::default()).unwrap()
     }
 
     /// Registers a relay and writes its configuration, which a test may edit before it starts the relay.
@@ -172,22 +156,23 @@ impl Kit {
     }
 }
 
-impl Node {
-    /// Returns `false` if the node has ended.
-    fn publish(&self) -> bool {
-        block_on(async || tokio::time::timeout(TIMEOUT, self.publisher.run()).await.expect("the node publishes"))
+impl Fixture for Kit {
+    fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    fn keep_publishing(&self) -> Publishing {
+        let Some(node) = &self.node else { return Publishing::default() };
+        self.publish();
+        Publishing::start(node.publisher.clone())
+    }
+
+    fn proofline(&self, arguments: &[&str]) -> CapturedOutput {
+        self.proofline_as("admin", arguments)
     }
 }
 
 fn node_config(plan: &Plan) -> Config {
     let config = plan.config(&plan.nodes[0]);
-    Config::load(&ConfigSource { config, data_dir: None, outlet_keys: None, insecure_loopback: false }).unwrap()
-}
-
-struct SetOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+    Config::load(&ConfigSource { config, data_dir: None, outlet_keys: None, insecure_loopback: plan.tls == Tls::Off }).unwrap()
 }

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 /// Only a test that fails waits this long.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a test looks at a condition.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits until a condition holds. `what` describes it.
 #[track_caller]

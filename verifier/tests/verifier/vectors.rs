@@ -2,7 +2,7 @@
 //!
 //! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier the_vectors_on_disk` writes them anew.
 //!
-//! Those in `audit/` were recorded from real nodes by `cluster/e2e/tests/server/audit.rs`. They are of layout 1, which is frozen: if one
+//! Those in `audit/` were recorded from real nodes by `cluster/kit/tests/kit/audit.rs`. They are of layout 1, which is frozen: if one
 //! stops verifying, undo the change instead of recording it again.
 
 mod evidence;

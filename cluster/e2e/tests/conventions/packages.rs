@@ -4,9 +4,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use crate::workspace::{PLANTED, Package, packages, root, sources};
+
+/// Every program may depend on it.
+const WORKSPACE_HACK: &str = "proofline-workspace-hack";
 
 /// Each package, the workspace packages that it may depend on, and those that only its tests may.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
@@ -93,8 +97,9 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-relay",
             "proofline-verifier",
         ],
-        &[],
+        &["proofline-traces", "proofline-witness"],
     ),
+    (WORKSPACE_HACK, &[], &[]),
     ("proofline-e2e", &[], LIBRARIES),
     ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
     (
@@ -138,7 +143,7 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
     for package in &packages {
         let (uses, tests) = allowed[package.name.as_str()];
         for (name, is_dev, _) in package.uses.iter().filter(|(name, ..)| names.contains(name.as_str())) {
-            let is_allowed = uses.contains(&name.as_str()) || (*is_dev && tests.contains(&name.as_str()));
+            let is_allowed = name == WORKSPACE_HACK || uses.contains(&name.as_str()) || (*is_dev && tests.contains(&name.as_str()));
             assert!(is_allowed, "{} may not depend on {name}", package.name);
         }
     }
@@ -215,5 +220,34 @@ fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
     for package in planted {
         let original = shipped.iter().find(|shipped| shipped.name == package.name.trim_end_matches(PLANTED)).unwrap();
         assert_eq!(uses(package), uses(original), "{} has other dependencies than {}", package.name, original.name);
+    }
+}
+
+/// Returns the features of each crate that building a package needs, by the crate's name and version.
+fn features(arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p}|{f}"]).args(arguments);
+    let output = tree.current_dir(root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    // A crate that macros use too appears with two sets of features.
+    let mut features = BTreeMap::<_, BTreeSet<_>>::new();
+    for line in String::from_utf8(output.stdout).unwrap().lines() {
+        let (name, enabled) = line.trim_end_matches(" (*)").split_once('|').unwrap();
+        features.entry(name.to_owned()).or_default().insert(enabled.to_owned());
+    }
+    features
+}
+
+#[test]
+fn cargo_install_compiles_cedar_once() {
+    let below_cedar = features(&["--package", "cedar-policy"]);
+    let node = features(&["--package", "proofline-node"]);
+
+    for program in ["proofline", "proofline-relay", "proofline-cluster"] {
+        let other = features(&["--package", program]);
+        for name in below_cedar.keys() {
+            assert_eq!(other.get(name), node.get(name), "{name} differs in {program} and the node: add the feature to {WORKSPACE_HACK}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use ed25519_dalek::SigningKey;
+use proofline_kit::in_checkout;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use serde_json::Value;
@@ -146,7 +147,7 @@ fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less(version: 
     let read = |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
     let old = read(&version.file("openapi.yaml"));
     // The relay's own tests compare this file with its code.
-    let mut new = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/relay/openapi.yaml"));
+    let mut new = read(&in_checkout("client/relay/openapi.yaml"));
     assert_eq!(breaking_changes("", &old, &new), [""; 0]);
 
     new["paths"].as_object_mut().unwrap().remove("/v1/events");

@@ -1,8 +1,10 @@
 //! Traces that release 0.1.0 imported are recognised, although they are read in another way today.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs};
 
 use proofline_cluster::{Plan, Tls};
+
+use proofline_kit::in_checkout;
 
 use crate::{
     Version,
@@ -15,7 +17,7 @@ async fn nothing_of_an_imported_trace_comes_in_again() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
     let old = release.program("proofline");
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/ingest/otlp/src/fixtures");
+    let fixtures = in_checkout("client/ingest/otlp/src/fixtures");
     let mut mixed = Mixed::found(plan, release, None).await;
     let files = [fixtures.clone(), fixtures.join("kinds")].into_iter().flat_map(|it| fs::read_dir(it).unwrap());
     let files: BTreeSet<_> = files.map(|it| it.unwrap().path()).filter(|it| it.extension().is_some_and(|it| it == "jsonl")).collect();

@@ -1,6 +1,6 @@
 //! The two promises of every release: what an earlier one wrote opens, whole, and its programs work with today's.
 //!
-//! `PROOFLINE_RELEASED` names a directory with what the releases left: their programs, data and evidence (`make released`).
+//! `PROOFLINE_RELEASED` names a directory with the releases' programs, and perhaps their data and evidence (`make released`).
 //! Those of 0.1.0 are at its top, and those of each later release in a folder named after its commit.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, unreachable_pub)]
 
@@ -40,6 +40,7 @@ mod imports;
 mod mixed;
 mod packages;
 mod payloads;
+mod public_api;
 mod relay;
 mod rules;
 mod stored;
@@ -60,7 +61,8 @@ use tempfile::TempDir;
 
 /// The stored clusters have fixed ports. They are reserved for the whole run, so that no new cluster draws one.
 static STORED_PORTS: LazyLock<Vec<Port>> = LazyLock::new(|| {
-    let nodes = Version::ALL.into_iter().flat_map(|version| {
+    let stored = Version::ALL.into_iter().filter(|version| version.folder().join("cluster.tar.zst").exists());
+    let nodes = stored.flat_map(|version| {
         let root = tempfile::tempdir().unwrap();
         version.extract("cluster", root.path());
         Plan::load(&root.path().join("cluster")).unwrap().nodes
@@ -79,15 +81,19 @@ pub(crate) enum Version {
 impl Version {
     pub(crate) const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
 
-    /// A file that the release left.
-    pub(crate) fn file(self, name: &str) -> PathBuf {
+    fn folder(self) -> PathBuf {
         let directory = std::env::var_os("PROOFLINE_RELEASED").expect("PROOFLINE_RELEASED names what the releases left");
         let folder = match self {
             Self::V0_1 => "",
             Self::V0_2 => "7fd4103",
             Self::V0_3 => "4699202e",
         };
-        let file = Path::new(&directory).join(folder).join(name);
+        Path::new(&directory).join(folder)
+    }
+
+    /// A file that the release left.
+    pub(crate) fn file(self, name: &str) -> PathBuf {
+        let file = self.folder().join(name);
         assert!(file.exists(), "{} is not there", file.display());
         file
     }

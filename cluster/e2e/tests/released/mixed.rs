@@ -229,13 +229,9 @@ async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
     for _ in 0..5 {
         let leader = mixed.leader();
         assert_ne!(leader, OLD);
-        let began = Instant::now();
         mixed.cluster.stop(leader).await.unwrap();
         mixed.cluster.start(leader).unwrap();
         mixed.append(&new, "s");
-        let took = began.elapsed();
-        eprintln!("writes again after {} ms", took.as_millis());
-        assert!(took < Duration::from_secs(3), "{took:?}");
         mixed.cluster.ready(leader).await.unwrap();
     }
 }

@@ -10,6 +10,8 @@ use std::{
 
 use proofline_cluster::PlannedRelay;
 
+use proofline_kit::in_checkout;
+
 use crate::{Release, Version, succeed};
 
 const PYTHON_AGENT: &str = r#"
@@ -33,7 +35,7 @@ await record({ model_call: { request_model: "small" } }, { session });
 
 /// The compiler and the types that today's package is built with.
 static NODE_MODULES: LazyLock<PathBuf> = LazyLock::new(|| {
-    let tools = succeed(Command::new(checkout(".ci/npm-tools.sh")).current_dir(checkout("client/typescript"))).out;
+    let tools = succeed(Command::new(in_checkout(".ci/npm-tools.sh")).current_dir(in_checkout("client/typescript"))).out;
     Path::new(tools.trim()).join("node_modules")
 });
 
@@ -46,10 +48,6 @@ static PYTEST: LazyLock<PathBuf> = LazyLock::new(|| {
     }
     tools.join("bin/pytest")
 });
-
-fn checkout(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
-}
 
 fn python(program: &Path, package: &Path) -> Command {
     let mut command = Command::new(program);
@@ -88,7 +86,7 @@ for_each_release!(the_python_tests_of_the_release_pass_with_todays_package, sinc
 fn the_python_tests_of_the_release_pass_with_todays_package(version: Version) {
     let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
-    succeed(python(&PYTEST, &checkout("client/python")).arg("-q").current_dir(release.path("client/python")));
+    succeed(python(&PYTEST, &in_checkout("client/python")).arg("-q").current_dir(release.path("client/python")));
 }
 
 for_each_release!(the_typescript_tests_of_the_release_compile_and_pass_with_todays_package, since 0.2);
@@ -96,7 +94,7 @@ fn the_typescript_tests_of_the_release_compile_and_pass_with_todays_package(vers
     let release = version.unpack(&["packages"]);
     let package = release.path("client/typescript");
     fs::remove_dir_all(package.join("src")).unwrap();
-    succeed(Command::new("cp").arg("-r").arg(checkout("client/typescript/src")).arg(&package));
+    succeed(Command::new("cp").arg("-r").arg(in_checkout("client/typescript/src")).arg(&package));
     tsc(&package, &[]);
     succeed(Command::new("node").args(["--test", "build/tests/"]).current_dir(&package));
 }

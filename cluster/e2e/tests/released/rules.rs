@@ -6,6 +6,7 @@ use std::{
     process::Command,
 };
 
+use proofline_kit::in_checkout;
 use serde_json::{Value, json};
 
 use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
@@ -54,7 +55,7 @@ fn the_rule_packs_load_and_judge_the_scenarios_as_before(version: Version) {
         let rules = version.file(pack);
         assert_same_answer(version, pack, |command| command.args(["rules", "check", "--output", "json"]).arg(&rules));
         // Today's scenarios are only the input here: the old program says what is right, even if a scenario expects something else.
-        let scenarios = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/rules").join(scenarios)).unwrap();
+        let scenarios = fs::read_dir(in_checkout("client/rules").join(scenarios)).unwrap();
         let is_readable_by_old = |file: &PathBuf| version >= Version::V0_3 || !fs::read_to_string(file).unwrap().contains("\"provenance\"");
         let scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).filter(is_readable_by_old).collect();
         let play = |program: PathBuf| say(Command::new(program).args(["rules", "test", "--output", "json"]).arg(&rules).args(&scenarios));

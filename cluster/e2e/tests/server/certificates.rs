@@ -1,20 +1,13 @@
 //! Certificates renewed for the same keys are uploaded to the nodes once, and fetched by each key's holder.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Output, time::Instant};
 
-use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{
-    Binaries, Cluster, Plan, Tls,
+    Plan, Tls,
     authority::{Authority, Validity},
-    http, spiffe,
+    spiffe,
 };
-
-use crate::world::World;
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, World, prelude::*, program};
 
 const NODES: usize = 3;
 
@@ -26,15 +19,13 @@ fn signed_anew(root: &Authority, certificate: &Path, identity: &str, days: u32) 
 
 /// A cluster whose certificates end in five days, those of its nodes and those of its clients.
 async fn ending_soon() -> World {
-    let root = tempfile::tempdir().unwrap();
-    let plan = Plan::create(&root.path().join("cluster"), NODES as u64, Tls::Mutual).unwrap();
-    plan.commit_every(60_000).unwrap();
+    let world = World::plan_of(NODES as u64, Tls::Mutual);
+    let plan = world.plan();
     plan.add_client("reader").unwrap();
-    for (certificate, authority, identity) in certificates(&plan) {
+    for (certificate, authority, identity) in certificates(plan) {
         fs::write(&certificate, signed_anew(&authority, &certificate, &identity, 5)).unwrap();
     }
-    let cluster = Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap();
-    World { cluster, _root: root }
+    world.found().await
 }
 
 /// Every certificate of a plan, with its root and the identity that it names.
@@ -48,19 +39,15 @@ fn certificates(plan: &Plan) -> Vec<(std::path::PathBuf, Authority, String)> {
     plan.nodes.iter().flat_map(|node| of_node(&node.name)).chain(clients).collect()
 }
 
-fn client(world: &World, identity: &str) -> Client {
-    Client::connect(&Profile::load(&world.plan().profile(identity)).unwrap(), RetryPolicy::default()).unwrap()
-}
-
 fn proofline(world: &World, identity: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+    let mut command = program("proofline");
     let Output { status, stdout, stderr } = command.arg("--profile").arg(world.plan().profile(identity)).args(arguments).output().unwrap();
     (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }
 
 /// Returns in how many days a certificate ends that a node uses now, by its metrics.
 async fn days_left(world: &World, place: usize, certificate: &str) -> i64 {
-    let metrics = String::from_utf8(http::get(world.plan(), world.node(place), "/metrics").await.unwrap().body).unwrap();
+    let metrics = world.metrics(place).await;
     let name = format!("proofline_certificate_ends_seconds{{certificate=\"{certificate}\"}} ");
     let line = metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap_or_else(|| panic!("{metrics}"));
     line.parse::<i64>().unwrap() / 86_400
@@ -81,7 +68,7 @@ async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
     }
     assert!(warned.contains("the certificate of this profile ends in 4 days"), "{warned}");
 
-    let admin = client(&world, "admin");
+    let admin = world.client("admin");
     let all = certificates(world.plan());
     let renewed: Vec<_> = all.iter().map(|(file, root, identity)| signed_anew(root, file, identity, 90)).collect();
     for told in admin.publish_certificates(renewed.clone()).await {
@@ -93,13 +80,13 @@ async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
         }
     }
     assert_eq!(fs::read(&reader).unwrap(), before, "nobody has come with that key");
-    client(&world, "reader").checkpoint().await.unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
+    world.client("reader").checkpoint().await.unwrap();
+    let until = Instant::now() + TIMEOUT;
     while fs::read(&reader).unwrap() == before {
         assert!(Instant::now() < until, "a client renews its certificate by itself");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    client(&world, "reader").checkpoint().await.unwrap();
+    world.client("reader").checkpoint().await.unwrap();
     let (code, _, warned) = proofline(&world, "admin", &["status"]);
     assert_eq!((code, warned.as_str()), (Some(0), ""), "a command renews the certificate of its profile");
     let (code, said, warned) = proofline(&world, "admin", &["status"]);
@@ -110,7 +97,7 @@ async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
 async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_nothing() {
     let world = ending_soon().await;
     let plan = world.plan();
-    let (admin, own) = (client(&world, "admin"), plan.profile("admin").with_extension("pem"));
+    let (admin, own) = (world.client("admin"), plan.profile("admin").with_extension("pem"));
     let files: Vec<_> = certificates(plan).into_iter().map(|(file, ..)| file).collect();
     let read = || files.iter().map(|file| fs::read(file).unwrap()).collect::<Vec<_>>();
     let before = read();
@@ -153,7 +140,7 @@ async fn a_certificate_file_that_holds_the_key_too_keeps_it() {
     let key = fs::read_to_string(file.with_extension("key.pem")).unwrap();
     let together = fs::read_to_string(&file).unwrap() + &key;
     fs::write(&file, &together).unwrap();
-    for told in client(&world, "admin").publish_certificates(vec![signed_anew(&root, &file, &identity, 90)]).await {
+    for told in world.client("admin").publish_certificates(vec![signed_anew(&root, &file, &identity, 90)]).await {
         assert_eq!((told.taken, &told.fault), (1, &None), "{told:?}");
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), together);

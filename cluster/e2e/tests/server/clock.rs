@@ -6,17 +6,16 @@ use std::{
 };
 
 use proofline_cluster::Tls;
+use proofline_kit::{Collector, POLL_INTERVAL, TIMEOUT, World, inputs::event, prelude::*};
 use proofline_proto::v1;
 use prost::Message as _;
 use tonic_health::pb::health_check_response::ServingStatus::NotServing;
 use tonic_types::StatusExt as _;
 
 use crate::discovery::health;
-use crate::world::{World, append_through, event, repeat_through};
 
 const RIGHT: &str = "+0";
 const YEAR_AHEAD: &str = "+365d";
-const WITHIN: Duration = Duration::from_secs(30);
 
 /// The wall clocks of a cluster's nodes: `faketime` reads each from a file of its own, so that it can be set while the node runs.
 pub(crate) struct WallClocks {
@@ -57,11 +56,11 @@ impl WallClocks {
 }
 
 /// Founds a cluster whose nodes run by clocks that the test sets, with one batch in it.
-async fn clocked(offsets: [&str; 3]) -> (World, crate::world::Collector, WallClocks) {
-    let mut world = World::found(3, Tls::Mutual).await;
+async fn clocked(offsets: [&str; 3]) -> (World, Collector, WallClocks) {
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
-    let clocks = WallClocks::new(world._root.path());
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
+    let clocks = WallClocks::new(world.directory.path());
     world.cluster.stop_all().await.unwrap();
     for (place, offset) in offsets.into_iter().enumerate() {
         clocks.set(place, offset);
@@ -71,7 +70,7 @@ async fn clocked(offsets: [&str; 3]) -> (World, crate::world::Collector, WallClo
 
 /// Waits until a node says that its clock is not to be trusted, and gRPC health agrees.
 async fn distrusted(world: &World, place: usize) {
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer = proofline_cluster::http::get(world.plan(), world.node(place), "/readyz").await;
         if answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains("clock"))
@@ -80,7 +79,7 @@ async fn distrusted(world: &World, place: usize) {
             return;
         }
         assert!(Instant::now() < until, "node {place} trusts its clock");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -101,7 +100,7 @@ async fn of_two_nodes_whose_clocks_are_a_year_apart_neither_accepts_anything() {
     }
     // Under a right clock the same batch goes through: nothing of it was appended before.
     clocks.set(0, RIGHT);
-    repeat_through(&world, "gateway", request, &[0, 1]).await;
+    world.repeat_through("gateway", request, &[0, 1]).await;
 }
 
 #[tokio::test]
@@ -110,17 +109,17 @@ async fn a_leader_whose_clock_jumps_a_year_ahead_accepts_nothing_and_gives_up_th
     for place in 0..3 {
         clocks.start(&mut world, place);
     }
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
-    let led = leader(&world, None).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
+    let led = world.leader().await;
     clocks.set(led, YEAR_AHEAD);
     // Batches keep coming through the jump: each is refused, or dated by a clock that is right.
     let mut last = 0;
-    let until = Instant::now() + WITHIN;
-    while leader(&world, Some((led + 1) % 3)).await == led {
+    let until = Instant::now() + TIMEOUT;
+    while world.leader().await == led {
         assert!(Instant::now() < until, "the node whose clock jumped kept the lead");
-        last = append_through(&world, &mut gateway, &[0, 1, 2]).await;
+        last = world.append_through(&mut gateway, &[0, 1, 2]).await;
     }
-    last = last.max(append_through(&world, &mut gateway, &[0, 1, 2]).await);
+    last = last.max(world.append_through(&mut gateway, &[0, 1, 2]).await);
     let around = (led + 1) % 3;
     world.published(around, last + 1).await;
     let entry = world.audit(around, "auditor").get_entry(v1::GetEntryRequest { index: last }).await;
@@ -128,22 +127,4 @@ async fn a_leader_whose_clock_jumps_a_year_ahead_accepts_nothing_and_gives_up_th
     let committed = Duration::from_nanos(v1::EntryCore::decode(entry.core).unwrap().committed_unix_ns);
     let now = UNIX_EPOCH.elapsed().unwrap();
     assert!(committed.abs_diff(now) < Duration::from_secs(60), "committed at {committed:?}, now {now:?}");
-}
-
-/// Waits until a node, asked at `through` or at each of the three, knows who leads.
-async fn leader(world: &World, through: Option<usize>) -> usize {
-    let until = Instant::now() + WITHIN;
-    let places: Vec<usize> = through.map_or_else(|| (0..3).collect(), |place| vec![place]);
-    for place in places.iter().cycle() {
-        let answer = world.control(*place, "admin").cluster_status(v1::ClusterStatusRequest {}).await;
-        let led = answer.ok().and_then(|answer| {
-            let leader_id = answer.into_inner().leader_id;
-            world.plan().nodes.iter().position(|node| node.node_id == leader_id)
-        });
-        match led {
-            Some(led) => return led,
-            None => assert!(Instant::now() < until, "no leader is known"),
-        }
-    }
-    unreachable!("there is a node to ask")
 }

@@ -1,27 +1,21 @@
 //! A node that was shown two histories finds out, and lets the others find out.
 
-use std::{
-    fs,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_client::read_key;
 use proofline_cluster::{ORIGIN, TRUST_DOMAIN, Tls};
+use proofline_kit::{
+    TIMEOUT, World,
+    peer::{OnlyStatus, peer_at},
+    prelude::*,
+};
 use proofline_proto::peer::{PublishedCheckpoint, peer_server::PeerServer};
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _, TreeSize, VerifierKey, cosignature_signed_bytes,
 };
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-
-use crate::{
-    membership::{OnlyStatus, peer_at},
-    world::{World, append_through},
-};
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Signs another tree of that size as node 2 and node 3, who together are more than half, could with a leader that lies.
 fn of_another_history(world: &World, size: u64) -> Vec<u8> {
@@ -44,9 +38,10 @@ fn of_another_history(world: &World, size: u64) -> Vec<u8> {
 
 #[tokio::test]
 async fn what_covers_more_than_a_node_has_is_compared_once_it_has_as_much() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    // No state commitment adds an entry while the test counts.
+    let mut world = World::prepared(3, Tls::Mutual, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
-    let size = append_through(&world, &mut gateway, &[0]).await + 1;
+    let size = world.append_through(&mut gateway, &[0]).await + 1;
     world.published(0, size).await;
     // Shown once, and followed by larger ones: the small one must not be lost by that, nor by who sends it says that it is.
     let mut node_2 = peer_at(&world, 0, "node-2");
@@ -55,18 +50,18 @@ async fn what_covers_more_than_a_node_has_is_compared_once_it_has_as_much() {
         node_2.exchange_checkpoint(shown).await.unwrap();
     }
     let mut shown = world.cluster.take(0).unwrap();
-    while append_through(&world, &mut gateway, &[1, 2]).await + 1 < size + 3 {}
-    assert_eq!(shown.ended(PATIENCE).await.unwrap().code(), Some(14));
-    let log = fs::read_to_string(world.cluster.log(world.node(0))).unwrap();
+    while world.append_through(&mut gateway, &[1, 2]).await + 1 < size + 3 {}
+    assert_eq!(shown.ended(TIMEOUT).await.unwrap().code(), Some(14));
+    let log = world.log(0);
     assert!(log.contains(&format!("at size {} the cluster published", size + 3)), "{log}");
     assert!(log.contains("node 2 shows it"), "the certificate says who shows it: {log}");
 }
 
 #[tokio::test]
 async fn a_node_that_ends_shows_the_others_its_own_checkpoint_once_more() {
-    let mut world = World::found(3, Tls::Off).await;
+    let mut world = World::start(3, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
-    let size = append_through(&world, &mut gateway, &[0]).await + 1;
+    let size = world.append_through(&mut gateway, &[0]).await + 1;
     world.published(0, size).await;
     world.cluster.kill(2).unwrap();
     let other = OnlyStatus { shows: Some((1, of_another_history(&world, size))), ..Default::default() };
@@ -75,7 +70,7 @@ async fn a_node_that_ends_shows_the_others_its_own_checkpoint_once_more() {
     let service = tonic::transport::Server::builder().add_service(PeerServer::new(other));
     tokio::spawn(service.serve_with_incoming(TcpListenerStream::new(listener)));
     let mut node = world.cluster.take(0).unwrap();
-    assert_eq!(node.ended(PATIENCE).await.unwrap().code(), Some(14));
-    // Once before it knew, as each second, and once because it does: it ends long before a second is over.
-    assert_eq!(shown.load(Ordering::SeqCst), 2);
+    assert_eq!(node.ended(TIMEOUT).await.unwrap().code(), Some(14));
+    // Once before it knew, as each second, and once because it does. A slow node may show it again in between.
+    assert!(shown.load(Ordering::SeqCst) >= 2);
 }

@@ -1,92 +1,26 @@
 //! Many callers at once, and callers that never finish or never read: memory stays bounded, and other callers are served.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::Command,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    Collector, POLL_INTERVAL, TIMEOUT, World,
+    inputs::{contain, event, run_started},
+    prelude::*,
+};
 use proofline_proto::v1::{self, ingest_client::IngestClient};
 use prost::Message as _;
-use tokio::{io::AsyncWriteExt as _, net::TcpStream, sync::Mutex, task::JoinSet};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream, task::JoinSet};
 use tonic::{Code, transport::Channel};
 
-use crate::{
-    containment::contain,
-    flood::{END_HEADERS, HEADERS, call_to, check_growth, connect, frame, honest, resident},
-    world::{Collector, World, event},
-};
+use crate::flood::{END_HEADERS, HEADERS, call_to, check_growth, connect, frame, honest};
 
 const DATA: u8 = 0;
 const CROWD: usize = 10_000;
-/// Connections of clients that a node holds unless its configuration says otherwise.
-const CONNECTIONS_MAX: usize = 2_048;
-
-/// Lets this process, and the nodes that it starts, open as many files as a crowd needs.
-fn may_open_many_files() {
-    let this = std::process::id().to_string();
-    let raised = Command::new("prlimit").args(["--pid", &this, "--nofile=16384:"]).status().unwrap();
-    assert!(raised.success(), "this test needs 16,384 open files: raise the hard limit");
-}
-
-/// Tells whether the other end has closed a connection, without waiting.
-fn is_closed(stream: &TcpStream) -> bool {
-    let mut bytes = [0; 4_096];
-    loop {
-        match stream.try_read(&mut bytes) {
-            Ok(0) => return true,
-            Ok(_) => (),
-            Err(error) => return error.kind() != std::io::ErrorKind::WouldBlock,
-        }
-    }
-}
-
-/// Waits until at most so many of a crowd are still connected.
-async fn thinned_out(crowd: &[TcpStream], to: usize) {
-    let thinned = async {
-        while crowd.iter().filter(|stream| !is_closed(stream)).count() > to {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), thinned).await.expect("whoever is beyond the bound is closed on");
-}
-
-/// Opens ten thousand connections while well-behaved callers continue, each on a new connection.
-async fn crowded(tls: Tls, caller: impl AsyncFn(&World) -> TcpStream) {
-    // Each takes ten thousand of the files that this process may open.
-    static ONE_CROWD: Mutex<()> = Mutex::const_new(());
-    let _alone = ONE_CROWD.lock().await;
-    may_open_many_files();
-    let world = World::found(1, tls).await;
-    let mut gateway = world.collector("gateway").await;
-    honest(&world, &mut gateway).await;
-    let before = resident(&world);
-    let mut crowd = Vec::with_capacity(CROWD);
-    for n in 0..CROWD {
-        crowd.push(caller(&world).await);
-        if n % 1_000 == 999 {
-            honest(&world, &mut gateway).await;
-        }
-    }
-    thinned_out(&crowd, CONNECTIONS_MAX).await;
-    honest(&world, &mut gateway).await;
-    check_growth(&world, before);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_strangers_who_say_nothing_keep_nobody_out() {
-    crowded(Tls::Mutual, async |world| TcpStream::connect(world.node(0).client).await.unwrap()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_idle_connections_are_held_as_far_as_there_is_room() {
-    crowded(Tls::Off, connect).await;
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_certificate_holds_a_quarter_of_the_room_and_others_stay() {
-    let world = World::found_with("client_connections_max = 16", Tls::Mutual).await;
+    let world = World::prepared(1, Tls::Mutual, |plan| plan.configure(&plan.nodes[0], "client_connections_max = 16").unwrap()).await;
     let mut gateway = world.collector("gateway").await;
     let mut kept = world.ingest(0, "gateway");
     kept.append(gateway.sign(vec![event("kept")])).await.unwrap();
@@ -100,10 +34,10 @@ async fn one_certificate_holds_a_quarter_of_the_room_and_others_stay() {
     }
     let thinned = async {
         while sockets(&world) > before + 4 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), thinned).await.expect("a quarter of sixteen stay");
+    tokio::time::timeout(TIMEOUT, thinned).await.expect("a quarter of sixteen stay");
     kept.append(gateway.sign(vec![event("kept")])).await.unwrap();
 }
 
@@ -133,10 +67,10 @@ async fn slow_calls(world: &World, connections: usize) -> Vec<TcpStream> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_and_messages_that_trickle_hold_up_nobody() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let mut slow = slow_calls(&world, 400).await;
     for round in 0..20_u8 {
         for (n, stream) in slow.iter_mut().enumerate() {
@@ -151,10 +85,10 @@ async fn headers_and_messages_that_trickle_hold_up_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_never_end_are_bounded_together() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     // 8 connections of 100 calls, each of which announces four megabytes, sends 48 KiB and then nothing: within what the node
     // lets a connection send unread.
     let mut crowd = Vec::new();
@@ -170,25 +104,25 @@ async fn messages_that_never_end_are_bounded_together() {
         }
         crowd.push(stream);
         honest(&world, &mut gateway).await;
-        println!("resident: {} MiB", resident(&world) >> 20);
+        println!("resident: {} MiB", world.resident(0) >> 20);
     }
-    assert!(resident(&world) < before + (224 << 20), "128 MiB of unfinished messages, and the buffers around them");
+    assert!(world.resident(0) < before + (224 << 20), "128 MiB of unfinished messages, and the buffers around them");
     honest(&world, &mut gateway).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_that_nobody_reads_are_bounded() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     // Enough entries to fill several messages.
     for _ in 0..40 {
-        let mut long = v1::Event::decode(&event("long")[..]).unwrap();
+        let mut long = run_started("long");
         long.body = Some(v1::event::Body::RunStarted(v1::RunStarted { workflow: "x".repeat(8_000), ..Default::default() }));
         let events = vec![long.encode_to_vec(); 16];
         world.ingest(0, "gateway").append(gateway.sign(events)).await.unwrap();
     }
     world.published(0, 600).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let (mut unread, mut refused) = (Vec::new(), 0);
     for _ in 0..4 {
         let mut audit = world.audit(0, "auditor");
@@ -205,17 +139,17 @@ async fn streams_that_nobody_reads_are_bounded() {
     }
     println!("{} readers, {refused} refused", unread.len());
     assert!(!unread.is_empty() && refused > 0, "{refused} of 240 readers were refused");
-    let now = resident(&world);
+    let now = world.resident(0);
     println!("resident: {} MiB before, {} MiB now", before >> 20, now >> 20);
     assert!(now < before + (128 << 20), "16 readers, and of each some messages of a megabyte: read, encoded, and on their way");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_of_containment_hold_little_and_each_hears_of_a_change() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let mut watching = Vec::new();
     for _ in 0..4 {
         let mut control = world.control(0, "admin");
@@ -231,9 +165,9 @@ async fn watchers_of_containment_hold_little_and_each_hears_of_a_change() {
     assert_eq!(watching.len(), 1_000);
     for watcher in &mut watching {
         let heard = async { while watcher.message().await.unwrap().unwrap().index < cause {} };
-        tokio::time::timeout(Duration::from_secs(10), heard).await.expect("a watcher is told in time");
+        tokio::time::timeout(TIMEOUT, heard).await.expect("a watcher is told in time");
     }
-    let now = resident(&world);
+    let now = world.resident(0);
     println!("resident: {} MiB before, {} MiB now", before >> 20, now >> 20);
     assert!(now < before + (224 << 20), "the watchers hold little; each reads the change on one of 512 threads");
 }
@@ -282,12 +216,12 @@ async fn listed(world: &World) -> BTreeMap<String, u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_sessions_that_begin_at_once_each_have_their_one_entry() {
-    let world = World::committing_every(200, 1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut senders = Vec::new();
     for n in 0..SENDERS {
         senders.push(world.collector(&format!("sender-{n}")).await);
     }
-    let before = resident(&world);
+    let before = world.resident(0);
     let mut beginnings = JoinSet::new();
     for sender in &mut senders {
         beginnings.spawn(begin_sessions(world.ingest(0, &sender.id), sender.id.clone(), beginning(sender)));
@@ -319,7 +253,7 @@ fn arenas(world: &World) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_keeps_the_heap_of_the_c_library_in_one_arena_unless_its_operator_says_otherwise() {
-    let mut world = World::found(1, Tls::Off).await;
+    let mut world = World::start(1, Tls::Off).await;
     assert_eq!(arenas(&world), ["1"]);
     world.cluster.stop(0).await.unwrap();
     world.cluster.start_with(0, &[("MALLOC_ARENA_MAX", "3")]).unwrap();

@@ -5,30 +5,31 @@ use std::{
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
 };
 
 use proofline_cluster::Tls;
+use proofline_kit::{
+    TIMEOUT, World,
+    inputs::{event, noise},
+    payloads::{commit, get},
+    prelude::*,
+    status::reason,
+};
 use proofline_proto::v1::Genesis;
 use prost::Message as _;
 use tonic::Code;
-
-use crate::{
-    forgetting::{commit, get, noise, payloads, reason},
-    world::{World, event},
-};
 
 /// Starts the stopped node again and returns how it ended, and what it said last.
 async fn exit(world: &mut World, place: usize) -> (i32, String) {
     world.cluster.start(place).unwrap();
     let mut process = world.cluster.take(place).unwrap();
-    let status = process.ended(Duration::from_secs(20)).await.unwrap();
-    let log = fs::read_to_string(world.cluster.log(world.node(place))).unwrap();
+    let status = process.ended(TIMEOUT).await.unwrap();
+    let log = world.log(place);
     (status.code().unwrap_or(-1), log.lines().last().unwrap_or_default().to_owned())
 }
 
 async fn stopped_with_data() -> (World, PathBuf) {
-    let mut world = World::found(1, Tls::Mutual).await;
+    let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     for _ in 0..20 {
         world.ingest(0, "gateway").append(gateway.sign(vec![event("s"); 50])).await.unwrap();
@@ -151,7 +152,7 @@ async fn a_node_that_contradicted_the_others_does_not_start_again() {
 
 #[tokio::test]
 async fn a_table_of_the_state_that_holds_something_else_is_storage_damaged() {
-    let mut world = World::found(1, Tls::Mutual).await;
+    let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.ingest(0, "gateway").append(gateway.sign(vec![event("s"); 50])).await.unwrap();
     world.cluster.stop(0).await.unwrap();
@@ -249,25 +250,24 @@ impl Drop for SmallDisk {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_full_disk_ends_the_node_and_nothing_acknowledged_is_lost() {
-    let root = tempfile::tempdir().unwrap();
-    let plan = proofline_cluster::Plan::create(&root.path().join("cluster"), 1, Tls::Mutual).unwrap();
+    let world = World::plan_of(1, Tls::Mutual);
+    let plan = world.plan();
     let _disk = SmallDisk::mount(&plan.root.join("node-1"), 24);
-    let cluster = proofline_cluster::Cluster::found(plan, proofline_cluster::Binaries::beside_current().unwrap()).await.unwrap();
-    let mut world = World { cluster, _root: root };
+    let mut world = world.found().await;
     let mut gateway = world.collector("gateway").await;
     let mut acknowledged = 0;
     let mut ingest = world.ingest(0, "gateway");
     loop {
         let request = gateway.sign((0..200).map(|n| noisy_event(acknowledged * 200 + n)).collect());
-        match tokio::time::timeout(Duration::from_secs(30), ingest.append(request)).await.expect("an answer") {
+        match tokio::time::timeout(TIMEOUT, ingest.append(request)).await.expect("an answer") {
             Ok(_) => acknowledged += 1,
             Err(_) => break,
         }
         assert!(acknowledged < 2_000, "the disk is never full");
     }
     let mut process = world.cluster.take(0).unwrap();
-    let status = process.ended(Duration::from_secs(30)).await.unwrap();
-    assert_eq!(status.code(), Some(13), "{}", fs::read_to_string(world.cluster.log(world.node(0))).unwrap());
+    let status = process.ended(TIMEOUT).await.unwrap();
+    assert_eq!(status.code(), Some(13), "{}", world.log(0));
     assert!(acknowledged > 0);
     // With room again, everything acknowledged is there.
     let data = world.plan().root.join("node-1");
@@ -281,17 +281,16 @@ async fn a_full_disk_ends_the_node_and_nothing_acknowledged_is_lost() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn payloads_stop_before_the_disk_is_full_and_the_log_goes_on() {
-    let root = tempfile::tempdir().unwrap();
-    let plan = proofline_cluster::Plan::create(&root.path().join("cluster"), 1, Tls::Mutual).unwrap();
+    let world = World::plan_of(1, Tls::Mutual);
+    let plan = world.plan();
     // The databases set room aside for their logs before they write.
     let _disk = SmallDisk::mount(&plan.root.join("node-1"), 240);
-    let cluster = proofline_cluster::Cluster::found(plan, proofline_cluster::Binaries::beside_current().unwrap()).await.unwrap();
-    let world = World { cluster, _root: root };
+    let world = world.found().await;
     let mut gateway = world.collector("gateway").await;
     let mut kept = Vec::new();
     let refused = loop {
         let given = commit(&world, &mut gateway, &noise(kept.len() as u8, 1 << 20), &[0]).await;
-        match payloads(&world, 0, "gateway").put_payload(given.request()).await {
+        match world.payloads(0, "gateway").put_payload(given.request()).await {
             Ok(_) => kept.push(given),
             Err(status) => break status,
         }
@@ -302,8 +301,7 @@ async fn payloads_stop_before_the_disk_is_full_and_the_log_goes_on() {
         world.ingest(0, "gateway").append(gateway.sign((0..200).map(noisy_event).collect())).await.unwrap();
     }
     assert_eq!(get(&world, 0, &kept[0]).await.unwrap().content, kept[0].content);
-    let metrics = proofline_cluster::http::get(world.plan(), world.node(0), "/metrics").await.unwrap();
-    let metrics = String::from_utf8(metrics.body).unwrap();
+    let metrics = world.metrics(0).await;
     assert!(metrics.contains("proofline_payloads_refused_full_total 1\n"), "{metrics}");
 }
 

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use proofline_cluster::Tls;
+use proofline_kit::{Collector, TIMEOUT, World, inputs::event, prelude::*};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
-
-use crate::world::{Collector, World, event};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Types of frames, and flags.
@@ -19,7 +18,8 @@ const CONTINUATION: u8 = 9;
 pub(crate) const END_HEADERS: u8 = 4;
 /// The allowed growth of a node's memory.
 const GROWTH_MAX: u64 = 96 << 20;
-const IN_TIME: Duration = Duration::from_secs(10);
+/// Shorter than the keep-alive of 20 s, which would close any silent connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = &(payload.len() as u32).to_be_bytes()[1..];
@@ -44,20 +44,14 @@ pub(crate) async fn connect(world: &World) -> TcpStream {
     stream
 }
 
-pub(crate) fn resident(world: &World) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", world.cluster.process_id(0).unwrap())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
-}
-
 pub(crate) async fn honest(world: &World, gateway: &mut Collector) {
     let mut ingest = world.ingest(0, "gateway");
     let appended = ingest.append(gateway.sign(vec![event("honest")]));
-    tokio::time::timeout(IN_TIME, appended).await.expect("answered in time").unwrap();
+    tokio::time::timeout(TIMEOUT, appended).await.expect("answered in time").unwrap();
 }
 
 pub(crate) fn check_growth(world: &World, before: u64) {
-    let now = resident(world);
+    let now = world.resident(0);
     println!("resident: {} MiB before, {} MiB now", before >> 20, now >> 20);
     assert!(now < before + GROWTH_MAX, "{} MiB became {} MiB", before >> 20, now >> 20);
 }
@@ -75,16 +69,16 @@ async fn is_turned_away(mut stream: TcpStream, flood: &[u8]) -> bool {
     tokio::select! {
         () = writes => false,
         _ = closed => true,
-        () = tokio::time::sleep(IN_TIME) => false,
+        () = tokio::time::sleep(CLOSE_TIMEOUT) => false,
     }
 }
 
 #[tokio::test]
 async fn calls_that_are_reset_at_once_end_their_connection() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let reset = |stream| [frame(HEADERS, END_HEADERS, stream, &call()), frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat();
     let flood: Vec<u8> = (0..20_000).flat_map(|n| reset(2 * n + 1)).collect();
     for _ in 0..10 {
@@ -96,10 +90,10 @@ async fn calls_that_are_reset_at_once_end_their_connection() {
 
 #[tokio::test]
 async fn headers_without_end_are_bounded() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let filler = [&[0x00, 0x01, b'x', 0x7f, 0x80, 0x7e][..], &[b'a'; 16_255]].concat();
     let endless: Vec<u8> =
         std::iter::once(frame(HEADERS, 0, 1, &call())).chain((0..2_000).map(|_| frame(CONTINUATION, 0, 1, &filler))).flatten().collect();
@@ -112,10 +106,10 @@ async fn headers_without_end_are_bounded() {
 
 #[tokio::test]
 async fn connections_that_say_nothing_or_half_a_call_hold_up_nobody() {
-    let world = World::found(1, Tls::Off).await;
+    let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
-    let before = resident(&world);
+    let before = world.resident(0);
     let mut held = Vec::new();
     for n in 0..1_200 {
         let mut stream = connect(&world).await;

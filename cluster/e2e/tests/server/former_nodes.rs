@@ -1,28 +1,19 @@
 //! A reader who was away while every node was replaced.
 
-use std::{fs, process::Output};
+use std::fs;
 
 use ed25519_dalek::Signer as _;
 use proofline_client::read_key;
 use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{World, expect, prelude::*};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{Checkpoint, LogHash, NoteSignature, Policy, SignedNote, TreeHash as _, TreeSize, cosignature_signed_bytes};
 
-use crate::{
-    archive::expect,
-    containment::command_through,
-    governing::change_membership,
-    operating::run,
-    world::{World, append_through},
-};
+use crate::governing::change_membership;
 
 const DONE: i32 = 0;
 const FAILED: i32 = 1;
 const UNDECIDED: i32 = 4;
-
-fn typed(world: &World, line: &str) -> Output {
-    run(world, "auditor", &line.split(' ').collect::<Vec<_>>())
-}
 
 /// Replaces a live node, in the order of the manual.
 pub(crate) async fn replace(world: &mut World, place: usize) {
@@ -30,7 +21,7 @@ pub(crate) async fn replace(world: &mut World, place: usize) {
     let (new, node_id) = (world.plan().nodes.len() - 1, world.node(place).node_id);
     // Profiles learn the new address.
     world.plan().add_client("admin").and_then(|_| world.plan().add_client("auditor")).unwrap();
-    command_through(world, &["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await;
+    world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
     world.cluster.start(new).unwrap();
     world.cluster.alive(new).await.unwrap();
     let (peer, client) = (node.peer.to_string(), node.client.to_string());
@@ -38,7 +29,7 @@ pub(crate) async fn replace(world: &mut World, place: usize) {
     change_membership(world, &["remove", &node_id.to_string()]);
     world.cluster.kill(place).unwrap();
     let retire = Action::RetireNode(v1::RetireNode { node_id, reason: "replaced".to_owned() });
-    world.published(new, command_through(world, &["alice", "bob"], retire).await + 1).await;
+    world.published(new, world.command(&["alice", "bob"], retire).await.unwrap() + 1).await;
 }
 
 /// Signatures by an attacker with the log key and the keys of two founding nodes.
@@ -55,19 +46,19 @@ pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
 
 #[tokio::test]
 async fn the_oldest_checkpoint_checks_the_newest_evidence_after_all_nodes_were_replaced() {
-    let mut world = World::committing_every(1_000, 3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let root = world.plan().root.clone();
     let first = Policy::parse(&fs::read(world.plan().policy()).unwrap()).unwrap();
     let export = format!("evidence export --session s --tenant {TENANT} --out");
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
-    expect(&typed(&world, "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
-    expect(&typed(&world, &format!("{export} old.evidence.zip")), DONE, "");
-    world.published(0, append_through(&world, &mut gateway, &[0, 1, 2]).await + 1).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
+    expect(&world.typed("auditor", "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
+    expect(&world.typed("auditor", &format!("{export} old.evidence.zip")), DONE, "");
+    world.published(0, world.append_through(&mut gateway, &[0, 1, 2]).await + 1).await;
     for place in 0..3 {
         replace(&mut world, place).await;
     }
-    let auditor = |line: &str| typed(&world, line);
+    let auditor = |line: &str| world.typed("auditor", line);
     expect(&auditor("checkpoint"), DONE, "this profile now trusts proofline.local/node-4");
     fs::write(world.plan().policy(), first.encode()).unwrap();
 

@@ -1,20 +1,10 @@
 //! Nodes that begin without the keys which every node has, and get them from another one.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, time::Duration};
 
-use proofline_client::{Client, Profile, RetryPolicy};
-use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedNode, Tls};
+use proofline_cluster::{OutletKeyKind, Plan, PlannedNode, Tls};
+use proofline_kit::{World, peer::member, prelude::*};
 use proofline_proto::v1::{self, command::Action};
-
-use crate::{
-    membership::member,
-    world::{World, append_through},
-};
 
 /// Gives a node places of its own for the keys that the nodes of a plan share, and returns its log key and a key of an outlet there.
 fn apart(plan: &Plan, node: &PlannedNode) -> [PathBuf; 2] {
@@ -31,62 +21,49 @@ fn is_as(file: &PathBuf, original: PathBuf) {
     assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
 }
 
-/// Waits until the log of a node says something.
-async fn says(world: &World, node: &PlannedNode, words: &str) {
-    let until = Instant::now() + Duration::from_secs(30);
-    while !fs::read_to_string(world.cluster.log(node)).unwrap_or_default().contains(words) {
-        assert!(Instant::now() < until, "{} does not say {words:?}", node.name);
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[tokio::test]
 async fn one_node_gives_the_others_what_every_node_has_and_a_stranger_nothing() {
-    let root = tempfile::tempdir().unwrap();
-    let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
-    plan.commit_every(60_000).unwrap();
+    let world = World::plan_of(3, Tls::Mutual);
+    let plan = world.plan();
     plan.add_outlet_key("hook", OutletKeyKind::Ed25519).unwrap();
-    let given: Vec<_> = plan.nodes[1..].iter().flat_map(|node| apart(&plan, node)).collect();
-    let cluster = Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap();
-    let mut world = World { cluster, _root: root };
+    let given: Vec<_> = plan.nodes[1..].iter().flat_map(|node| apart(plan, node)).collect();
+    let mut world = world.found().await;
     let originals = [world.plan().root.join("keys/log.key.pem"), world.plan().outlet_keys().join("hook.key.pem")];
     given.iter().zip(originals.iter().cycle()).for_each(|(file, original)| is_as(file, original.clone()));
 
     let (node, key) = world.cluster.add_node().unwrap();
     let files = apart(world.plan(), &node);
     world.cluster.start(3).unwrap();
-    says(&world, &node, "no key is registered for this node id").await;
+    world.logged(3, "no key is registered for this node id").await;
     assert!(files.iter().all(|file| !file.exists()), "a node whose key nobody registered gets nothing");
     world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
-    says(&world, &node, "serving").await;
+    world.logged(3, "serving").await;
     files.iter().zip(originals).for_each(|(file, original)| is_as(file, original));
 
     let change = v1::ChangeMembershipRequest {
         add: vec![member(node.node_id, &node.peer.to_string(), &node.client.to_string())],
         ..Default::default()
     };
-    let admin = Client::connect(&Profile::load(&world.plan().profile("admin")).unwrap(), RetryPolicy::default()).unwrap();
+    let admin = world.client("admin");
     assert_eq!(admin.change_membership(change, Duration::from_secs(30)).await.unwrap(), [1, 2, 3, 4]);
     let mut gateway = world.collector("gateway").await;
-    let last = append_through(&world, &mut gateway, &[3]).await;
+    let last = world.append_through(&mut gateway, &[3]).await;
     world.published(3, last + 1).await;
 }
 
 #[tokio::test]
 async fn nodes_that_all_lack_the_log_key_say_so_and_stop_when_asked() {
-    let root = tempfile::tempdir().unwrap();
-    let plan = Plan::create(&root.path().join("cluster"), 2, Tls::Mutual).unwrap();
+    let mut world = World::plan_of(2, Tls::Mutual);
+    let plan = world.plan();
     for node in &plan.nodes {
-        apart(&plan, node);
+        apart(plan, node);
     }
-    let mut cluster = Cluster::of(plan, Binaries::beside_current().unwrap());
-    for (place, node) in cluster.plan.nodes.clone().iter().enumerate() {
-        cluster.initialise(node, &["--bootstrap"]).unwrap();
-        cluster.start(place).unwrap();
+    for place in 0..2 {
+        world.cluster.initialise(world.node(place), &["--bootstrap"]).unwrap();
+        world.cluster.start(place).unwrap();
     }
-    let mut world = World { cluster, _root: root };
-    for node in &world.plan().nodes {
-        says(&world, node, "this node has no log key itself").await;
+    for place in 0..2 {
+        world.logged(place, "this node has no log key itself").await;
     }
     for place in 0..2 {
         world.cluster.stop(place).await.unwrap();

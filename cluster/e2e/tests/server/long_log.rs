@@ -2,19 +2,12 @@
 
 use std::{cell::Cell, fs};
 
-use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::Tls;
+use proofline_kit::{World, expect, inputs::event, prelude::*};
 use proofline_ledger::limits::RECENT_EVENTS_MAX;
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::Policy;
 use serde_json::Value;
-
-use crate::{
-    archive::expect,
-    containment::command_through,
-    operating::run,
-    world::{World, event},
-};
 
 const EVERY_EVENT: &str = "@id(\"every-event\") @severity(\"low\") @containment(\"alert\")\nforbid (principal, action, resource);\n";
 
@@ -27,14 +20,14 @@ async fn append(world: &World, events: usize) {
 }
 
 fn simulate(world: &World, options: &str) -> Value {
-    let output = run(world, "auditor", &format!("rules simulate rules.cedar {options} --output json").split(' ').collect::<Vec<_>>());
+    let output = world.run("auditor", &format!("rules simulate rules.cedar {options} --output json").split(' ').collect::<Vec<_>>());
     expect(&output, 0, "");
     serde_json::from_slice::<Value>(&output.stdout).unwrap()["report"].clone()
 }
 
 #[tokio::test]
 async fn rules_are_simulated_and_a_policy_is_derived_without_reading_the_log() {
-    let mut world = World::committing_every(200, 1, Tls::Mutual).await;
+    let mut world = World::start(1, Tls::Mutual).await;
     let present = Policy::parse(&fs::read(world.plan().policy()).unwrap()).unwrap();
     append(&world, RECENT_EVENTS_MAX + 1_000).await;
     fs::write(world.plan().root.join("rules.cedar"), EVERY_EVENT).unwrap();
@@ -47,15 +40,15 @@ async fn rules_are_simulated_and_a_policy_is_derived_without_reading_the_log() {
     assert!(from.parse::<u64>().unwrap() > 1_000);
     assert_eq!(simulate(&world, &format!("--from {from} --to {to}"))["rules"], recent["rules"]);
     let signers = "--signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem";
-    let activated = run(&world, "admin", &format!("rules activate rules.cedar --reason test {signers}").split(' ').collect::<Vec<_>>());
+    let activated = world.run("admin", &format!("rules activate rules.cedar --reason test {signers}").split(' ').collect::<Vec<_>>());
     expect(&activated, 0, &format!("20000 events judged, each by itself: only those from entry {from} until before {to}"));
 
     // A second node is registered and retired, so the log has former sets of nodes, and the first policy still trusts it.
     let (node, key) = world.cluster.add_node().unwrap();
     world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
     let retire = Action::RetireNode(v1::RetireNode { node_id: node.node_id, reason: "a test".to_owned() });
-    world.published(0, command_through(&world, &["alice", "bob"], retire).await + 1).await;
-    let client = Client::connect(&Profile::load(&world.plan().profile("auditor")).unwrap(), RetryPolicy::default()).unwrap();
+    world.published(0, world.command(&["alice", "bob"], retire).await.unwrap() + 1).await;
+    let client = world.client("auditor");
     let (newest, read) = (client.checkpoint().await.unwrap(), Cell::new(0));
     let derived = client.policy_over_time(&present, &newest, &[], |entries| read.set(read.get() + entries)).await.unwrap().policy;
     assert_eq!((read.get(), derived.former().len(), derived.witnesses().count()), (1, 2, 1));

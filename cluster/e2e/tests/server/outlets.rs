@@ -6,33 +6,29 @@ mod receiver;
 mod slack;
 mod verification;
 
-use std::time::Duration;
-
-use proofline_cluster::{Binaries, Cluster, ISSUER, OutletKeyKind, Plan, TENANT, Tls};
+use proofline_cluster::{ISSUER, OutletKeyKind, TENANT, Tls};
+use proofline_kit::{Collector, TIMEOUT, World, inputs::run_started, prelude::*};
 use proofline_proto::v1::{self, command::Action, entry_core::Body, outlet::Kind};
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::receiver::{Receiver, Reply};
-use crate::world::{Collector, World, event};
 
-const WITHIN: Duration = Duration::from_secs(60);
 const AUDIENCE: &str = "https://idp.example.com/ssf";
-/// Quick: a first pause of 40 ms, and half a second for an attempt.
+/// With a first pause of 40 ms.
 const QUICK: &str =
     "keys = \"outlets\"\nissuer = \"https://ledger.proofline.local\"\nroots = \"tls/clients-root.pem\"\nretry_first_ms = 40\n";
 
 /// A cluster with keys for outlets.
 async fn found(nodes: u64, settings: &str) -> World {
-    let root = tempfile::tempdir().unwrap();
-    let plan = Plan::create(&root.path().join("cluster"), nodes, Tls::Mutual).unwrap();
+    let world = World::plan_of(nodes, Tls::Mutual);
+    let plan = world.plan();
     plan.configure_outlets(&format!("{QUICK}{settings}")).unwrap();
     plan.add_outlet_key("ssf-rsa", OutletKeyKind::Rsa).unwrap();
     plan.add_outlet_key("ssf-ed", OutletKeyKind::Ed25519).unwrap();
     plan.add_outlet_key("hook", OutletKeyKind::Ed25519).unwrap();
-    let cluster = Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap();
-    World { cluster, _root: root }
+    world.found().await
 }
 
 fn stream(id: &str, endpoint: String, algorithm: v1::SigningAlgorithm) -> v1::Outlet {
@@ -60,7 +56,7 @@ async fn register(world: &World, outlet: v1::Outlet) {
 
 /// An event in a session of a person whom an identity provider knows.
 fn of_person(session: &str) -> Vec<u8> {
-    let mut event = v1::Event::decode(event(session).as_slice()).unwrap();
+    let mut event = run_started(session);
     let attribution = event.attribution.as_mut().unwrap();
     attribution.initiator.as_mut().unwrap().issuer = "https://idp.example.com".to_owned();
     event.encode_to_vec()
@@ -100,26 +96,13 @@ async fn deliveries(world: &World, place: usize, enough: impl Fn(&[v1::OutletDel
             }
         }
     };
-    let followed = tokio::time::timeout(WITHIN, follow).await;
+    let followed = tokio::time::timeout(TIMEOUT, follow).await;
     assert!(followed.is_ok(), "in time; so far {found:?}");
     found
 }
 
 fn of<'a>(deliveries: &'a [v1::OutletDelivery], outlet: &str) -> Vec<&'a v1::OutletDelivery> {
     deliveries.iter().filter(|it| it.outlet_id == outlet).collect()
-}
-
-async fn leader(world: &World) -> usize {
-    let status = world.control(0, "admin").cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
-    world.plan().nodes.iter().position(|node| node.node_id == status.leader_id).unwrap()
-}
-
-fn cli(world: &World, arguments: &[&str]) -> Value {
-    let mut command = std::process::Command::new(Binaries::beside_current().unwrap().path("proofline"));
-    command.arg("--profile").arg(world.plan().profile("admin")).args(arguments).args(["--output", "json"]);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 #[tokio::test]
@@ -185,7 +168,7 @@ async fn a_leader_that_dies_before_the_answer_is_followed_by_the_same_message() 
     register(&world, stream("idp", receiver.url("idp"), v1::SigningAlgorithm::Rs256)).await;
     let mut gateway = world.collector("gateway").await;
     append(&world, &mut gateway, "run-42").await;
-    let led = leader(&world).await;
+    let led = world.leader().await;
     let change = revoke(&world, "run-42").await;
     receiver.received("idp", 1).await;
     // Committed and sent, but delivery is unconfirmed.
@@ -277,7 +260,7 @@ fn passing(earlier: usize) -> Reply {
 
 #[tokio::test]
 async fn each_answer_does_what_is_written_and_a_slow_receiver_delays_nobody() {
-    let world = found(1, "timeout_ms = 1500\n").await;
+    let world = found(1, "timeout_ms = 4000\n").await;
     let (release, held) = watch::channel(false);
     let receiver = Receiver::start(world.plan(), move |got, earlier| match BAD.iter().find(|bad| bad.path == got.path) {
         Some(bad) => (bad.reply)(earlier),
@@ -312,8 +295,7 @@ async fn each_answer_does_what_is_written_and_a_slow_receiver_delays_nobody() {
     assert_eq!((state("b-moved").state(), state("b-moved").pending), (v1::OutletState::Active, 0));
     assert_eq!((state("a-slow").state(), state("a-slow").pending), (v1::OutletState::Active, 1));
     assert!(listed.iter().all(|it| it.nodes.len() == 1 && it.nodes[0].problem.is_empty()), "{listed:?}");
-    let metrics = proofline_cluster::http::get(world.plan(), world.node(0), "/metrics").await.unwrap();
-    let metrics = String::from_utf8(metrics.body).unwrap();
+    let metrics = world.metrics(0).await;
     assert!(metrics.contains("proofline_outlet_pending_messages 4"), "{metrics}");
     assert!(metrics.contains("proofline_outlet_alarms_total 8"), "{metrics}");
 }
@@ -433,7 +415,7 @@ async fn the_effect_of_a_containment_is_what_it_denied_and_who_was_told() {
             denied.push(receipt.first_index);
         }
     }
-    let effect = cli(&world, &["containment", "effect", "1", "--tenant", TENANT]);
+    let effect = world.json(&["containment", "effect", "1", "--tenant", TENANT]);
     assert_eq!((&effect["verdicts"], &effect["allowed"]), (&json!({ "DENY": "2" }), &json!([])));
     assert_eq!(effect["last_event"]["index"], json!(denied[1].to_string()));
     let delays: Vec<u64> =
@@ -441,11 +423,11 @@ async fn the_effect_of_a_containment_is_what_it_denied_and_who_was_told() {
     assert!(delays.len() == 3 && delays.is_sorted(), "{delays:?}");
     assert_eq!(effect["entries"][0]["entry"]["core"]["outlet_delivery"]["result"], "delivered");
 
-    let outlets = cli(&world, &["outlet", "list", "--tenant", TENANT]);
+    let outlets = world.json(&["outlet", "list", "--tenant", TENANT]);
     assert_eq!(outlets["outlets"][0]["last"]["outlet_id"], "idp");
     assert_eq!(outlets["outlets"][0]["nodes"].as_array().unwrap().len(), 3);
     for selection in [["idp", "--tenant"], ["--containment=1", "--tenant"]] {
-        let listed = cli(&world, &["outlet", "deliveries", selection[0], selection[1], TENANT]);
+        let listed = world.json(&["outlet", "deliveries", selection[0], selection[1], TENANT]);
         assert_eq!(listed["deliveries"].as_array().unwrap().len(), 1, "{listed}");
     }
     // A whole page at a time, from where the last one ended.

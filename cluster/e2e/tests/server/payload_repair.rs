@@ -4,30 +4,19 @@ use std::{fs, path::Path};
 
 use futures::future::join_all;
 use proofline_cluster::Tls;
+use proofline_kit::{
+    World, files,
+    inputs::noise,
+    payloads::{Given, commit, committing, directory, get, holds, put},
+    peer::{member, peer_at},
+    prelude::*,
+    status::reason,
+};
 use proofline_proto::{
     peer,
     v1::{self, command::Action},
 };
 use tonic::Code;
-
-use crate::{
-    forgetting::{Given, commit, committing, directory, files, get, holds, noise, put, reason},
-    membership::{leader, member, peer_at},
-    world::{World, repeat_through},
-};
-
-#[tokio::test]
-async fn a_node_says_of_an_entry_that_it_has_not_applied_that_it_does_not_know() {
-    let world = World::found(1, Tls::Mutual).await;
-    let mut gateway = world.collector("gateway").await;
-    let given = commit(&world, &mut gateway, b"a prompt", &[0]).await;
-    let mut node = peer_at(&world, 0, "node-1");
-    let place = |index| peer::PayloadPlace { index, digest: given.digest.clone() };
-    let behind = node.fetch_payload(place(given.index + 1_000)).await.unwrap_err();
-    assert_eq!((behind.code(), reason(&behind).as_str()), (Code::Unavailable, "ENTRY_NOT_APPLIED"), "{behind:?}");
-    let never = node.fetch_payload(place(given.index)).await.unwrap_err();
-    assert_eq!((never.code(), reason(&never).as_str()), (Code::NotFound, "PAYLOAD_NOT_UPLOADED"), "{never:?}");
-}
 
 /// Flips a bit of a sealed payload in a table of a stopped node.
 fn damage(database: &Path, given: &Given) {
@@ -44,7 +33,7 @@ fn damage(database: &Path, given: &Given) {
 
 #[tokio::test]
 async fn a_damaged_payload_keeps_nobody_from_the_others_and_is_fetched_by_whoever_has_it_damaged() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(0).unwrap();
     let mut given = Vec::new();
@@ -81,12 +70,12 @@ async fn start(world: &mut World, place: usize) {
 
 #[tokio::test]
 async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_through_is_not_lost() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(2).unwrap();
     let contents: Vec<_> = (0..200).map(|n| noise(n, 2_000)).collect();
     let (events, digests): (Vec<_>, Vec<_>) = contents.iter().map(|content| committing("s", content, "")).unzip();
-    let first = repeat_through(&world, "gateway", gateway.sign(events), &[0, 1]).await;
+    let first = world.repeat_through("gateway", gateway.sign(events), &[0, 1]).await.first_index;
     let of = (first..).zip(digests).zip(contents);
     let given: Vec<_> = of.map(|((index, digest), content)| Given { index, digest, content }).collect();
     for some in given.chunks(8) {
@@ -103,7 +92,7 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
     }
     start(&mut world, 2).await;
     let change = v1::ChangeMembershipRequest { add, remove: vec![1, 2], ..Default::default() };
-    let leads = leader(&world, 0).await;
+    let leads = world.leader().await;
     let changed = world.control(leads, "admin").change_membership(change).await.unwrap().into_inner();
     assert_eq!(changed.voters, [3, 4, 5]);
     world.cluster.kill(0).unwrap();
@@ -117,12 +106,12 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
 
 #[tokio::test]
 async fn a_voter_stays_while_others_do_not_have_its_payloads_unless_their_loss_is_accepted() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(2).unwrap();
     let given = commit(&world, &mut gateway, b"on two of three", &[0, 1]).await;
     put(&world, 0, &given).await.unwrap();
-    let leads = leader(&world, 0).await;
+    let leads = world.leader().await;
     let leaving = world.node(1 - leads).node_id;
     // The node that sleeps is to stay, and its word is missing.
     let change = v1::ChangeMembershipRequest { remove: vec![leaving], catch_up_within_s: 1, ..Default::default() };

@@ -1,24 +1,25 @@
-//! Gateways that ask before they act, on three nodes: the one of the client library's examples, and the one of the page for collectors.
+//! Gateways that ask before they act: the one of the client library's examples, and the one of the page for collectors.
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Stdio,
     sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
 use proofline_client::{ProposalResult, write_key};
-use proofline_cluster::{Binaries, TENANT};
+use proofline_cluster::{Binaries, TENANT, Tls};
+use proofline_kit::{
+    POLL_INTERVAL, TIMEOUT, World, in_checkout,
+    inputs::{PAYMENT_RULES, intent},
+    prelude::*,
+    program,
+    status::reason,
+};
 use proofline_proto::v1::{self, ApprovalState};
 use tokio::process::Command;
 use tonic::Code;
-
-use crate::{
-    containment::leader,
-    forgetting::reason,
-    rules::{Governed, intent},
-};
 
 #[path = "../../../../client/lib/examples/gateway.rs"]
 #[allow(dead_code, clippy::print_stdout, clippy::print_stderr)]
@@ -33,33 +34,30 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 @id("refunds") @containment("require_approval") @severity("high")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };
 "#;
-const WITHIN: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// A governed cluster, and a collector with a profile, a key file and journals as `proofline access join` leaves them.
+/// A cluster with rules, and a collector with a profile, a key file and journals as `proofline access join` leaves them.
 struct Guarded {
-    governed: Governed,
+    world: World,
     key: PathBuf,
 }
 
 impl Guarded {
-    async fn found() -> Self {
-        let governed = Governed::found().await;
-        fs::write(&governed.rules, RULES).unwrap();
-        governed.activate();
-        let collector = governed.world.collector("gateway").await;
-        let profile = governed.world.plan().profile("gateway");
+    async fn found(nodes: u64) -> Self {
+        let world = World::start(nodes, Tls::Mutual).await;
+        world.activate(&[&world.write("rules.cedar", RULES)]);
+        let collector = world.collector("gateway").await;
+        let profile = world.plan().profile("gateway");
         let key = profile.with_file_name("gateway.signing-key.pem");
         write_key(&key, &collector.key).unwrap();
         let own = format!(
             "\n[collector]\nid = \"gateway\"\nkey = \"gateway.signing-key.pem\"\ntenant = \"{TENANT}\"\nvantage = \"gateway-observed\"\n"
         );
         fs::write(&profile, fs::read_to_string(&profile).unwrap() + &own).unwrap();
-        Self { governed, key }
+        Self { world, key }
     }
 
     fn profile(&self) -> PathBuf {
-        self.governed.world.plan().profile("gateway")
+        self.world.plan().profile("gateway")
     }
 
     fn gateway(&self) -> Gateway {
@@ -67,35 +65,35 @@ impl Guarded {
     }
 
     async fn kill_the_leader(&mut self) {
-        let led = leader(&self.governed.world).await;
-        self.governed.world.cluster.kill(led).unwrap();
+        let led = self.world.leader().await;
+        self.world.cluster.kill(led).unwrap();
     }
 
     /// Waits for an approval request, and returns its entry.
     async fn asked(&self) -> String {
-        let until = Instant::now() + WITHIN;
+        let until = Instant::now() + TIMEOUT;
         loop {
-            let waiting = self.governed.done(&["approval", "list", "--tenant", TENANT]);
+            let waiting = self.world.json(&["approval", "list", "--tenant", TENANT]);
             if let Some(asked) = waiting["approvals"][0]["intent_index"].as_str() {
                 return asked.to_owned();
             }
             assert!(Instant::now() < until, "nobody asks");
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     fn grant(&self, intent: &str) {
-        let signer = self.governed.signer("rita");
-        self.governed.done(&["approval", "grant", intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+        let signer = self.world.signer("rita");
+        self.world.json(&["approval", "grant", intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     }
 
     /// Waits until a node knows of so many intents that were allowed and have no outcome.
     async fn unresolved(&self, expected: usize) {
-        let until = Instant::now() + WITHIN;
-        let count = || self.governed.done(&["unresolved", "--tenant", TENANT])["intents"].as_array().unwrap().len();
+        let until = Instant::now() + TIMEOUT;
+        let count = || self.world.json(&["unresolved", "--tenant", TENANT])["intents"].as_array().unwrap().len();
         while count() != expected {
             assert!(Instant::now() < until, "{} intents are unresolved", count());
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -112,7 +110,7 @@ fn call(tool: &str) -> Call {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
-    let mut guarded = Guarded::found().await;
+    let mut guarded = Guarded::found(3).await;
     let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
     let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
     let denied = gateway.guarded(&call("drop"), Duration::ZERO, run()).await;
@@ -123,7 +121,7 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
     gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
     guarded.kill_the_leader().await;
     // An election may outlast the gateway's timeout. The call must not run then.
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     while let Err(not_run) = gateway.guarded(&call("search"), Duration::ZERO, run()).await {
         assert!(matches!(not_run, NotRun::NoVerdict(_)) && Instant::now() < until, "{not_run:?}");
     }
@@ -134,19 +132,19 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_stores_redacted_arguments_and_results() {
-    let guarded = Guarded::found().await;
+    let guarded = Guarded::found(1).await;
     let gateway = guarded.gateway();
     let with = |tool: &str| Call { arguments: format!(r#"{{"url":"postgres://app:hunter2@db/{tool}"}}"#), ..call(tool) };
     gateway.guarded(&with("drop"), Duration::ZERO, async { Ok::<_, String>("") }).await.unwrap_err();
     gateway.guarded(&with("search"), Duration::ZERO, async { Ok::<_, String>("three rows") }).await.unwrap().unwrap();
     gateway.close().await.unwrap();
-    let shown = guarded.governed.done(&["session", "show", "run-42", "--tenant", TENANT]).to_string();
+    let shown = guarded.world.json(&["session", "show", "run-42", "--tenant", TENANT]).to_string();
     assert!(["@db/drop", "@db/search", "three rows"].iter().all(|text| shown.contains(text)) && !shown.contains("hunter2"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
-    let mut guarded = Guarded::found().await;
+    let mut guarded = Guarded::found(3).await;
     let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
     let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
     let refund = call("refund");
@@ -154,16 +152,16 @@ async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
         let asked = guarded.asked().await;
         let index: u64 = asked.parse().unwrap();
         for place in 0..3 {
-            guarded.governed.world.published(place, index + 1).await;
+            guarded.world.published(place, index + 1).await;
         }
-        let seen = guarded.governed.world.plan().root.join("arguments.json");
-        guarded.governed.done(&["payload", "get", &asked, "--out", seen.to_str().unwrap(), "--purpose", "approval"]);
+        let seen = guarded.world.plan().root.join("arguments.json");
+        guarded.world.json(&["payload", "get", &asked, "--out", seen.to_str().unwrap(), "--purpose", "approval"]);
         assert_eq!(fs::read_to_string(seen).unwrap(), refund.arguments);
         assert_eq!(ran.load(Ordering::Relaxed), 0, "it waits");
         guarded.kill_the_leader().await;
         guarded.grant(&asked);
     };
-    let (called, ()) = tokio::join!(gateway.guarded(&refund, WITHIN, run()), approving);
+    let (called, ()) = tokio::join!(gateway.guarded(&refund, TIMEOUT, run()), approving);
     called.unwrap().unwrap();
     assert_eq!(ran.load(Ordering::Relaxed), 1);
     let again = gateway.guarded(&refund, Duration::ZERO, run()).await;
@@ -175,7 +173,7 @@ async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
 
 /// The gateway in shell, as the page for collectors has it.
 fn in_shell() -> String {
-    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/guides/write-a-collector.md");
+    let page = in_checkout("docs/guides/write-a-collector.md");
     let page = fs::read_to_string(page).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("In a shell")).unwrap();
     section.split("```sh\n").nth(1).unwrap().split("```").next().unwrap().to_owned()
@@ -201,7 +199,7 @@ impl Guarded {
 
 #[tokio::test]
 async fn a_gateway_in_shell_does_the_same() {
-    let mut guarded = Guarded::found().await;
+    let mut guarded = Guarded::found(3).await;
     let denied = guarded.call_in_shell("drop").output().await.unwrap();
     let said = String::from_utf8_lossy(&denied.stderr).into_owned();
     assert_eq!((denied.status.code(), denied.stdout.len(), guarded.ran()), (Some(6), 0, 0), "{said}");
@@ -224,10 +222,10 @@ async fn a_gateway_in_shell_does_the_same() {
 
 #[tokio::test]
 async fn another_process_reports_an_action_by_its_permit() {
-    let guarded = Guarded::found().await;
+    let guarded = Guarded::found(1).await;
     let profile = guarded.profile();
     let proofline = |arguments: &[&str]| {
-        let mut command = std::process::Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        let mut command = program("proofline");
         command.arg("--profile").arg(&profile).args(["--output", "json"]).args(arguments).output().unwrap()
     };
     let ask = |tool| proofline(&["propose", "--session", "run-44", "--agent", "billing-01", "--subject", "00u1", "--tool", tool]);
@@ -249,14 +247,14 @@ async fn another_process_reports_an_action_by_its_permit() {
 
 #[tokio::test]
 async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
-    let governed = Governed::found().await;
-    let (mut gateway, other) = (governed.world.collector("gateway").await, governed.world.collector("other").await);
-    governed.activate();
+    let world = World::start(3, Tls::Mutual).await;
+    let (mut gateway, other) = (world.collector("gateway").await, world.collector("other").await);
+    world.activate(&[&world.write("rules.cedar", PAYMENT_RULES)]);
     let payment = || intent("s-1", v1::ActionVerb::Payment, 5_000);
-    let asked = governed.propose(0, &mut gateway, payment()).await.index;
+    let asked = world.propose(0, &mut gateway, payment()).await.index;
     let ask = |place: usize, of: &str, index: u64, wait_ms: u32| {
         let request = v1::AwaitApprovalsRequest { collector_id: of.to_owned(), intent_indexes: vec![index], wait_ms };
-        let mut ingest = governed.world.ingest(place, of);
+        let mut ingest = world.ingest(place, of);
         async move { ingest.await_approvals(request).await.map(|answer| answer.into_inner().states().collect::<Vec<_>>()) }
     };
     assert_eq!(ask(0, "gateway", asked, 0).await.unwrap(), [ApprovalState::Waiting]);
@@ -264,16 +262,16 @@ async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
     assert_eq!((stranger.code(), reason(&stranger).as_str()), (Code::NotFound, "UNKNOWN_SUBJECT"));
 
     let since = Instant::now();
-    let signer = governed.signer("rita");
+    let signer = world.signer("rita");
     let granting = async {
         let index = asked.to_string();
         tokio::task::yield_now().await;
-        governed.done(&["approval", "grant", &index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+        world.json(&["approval", "grant", &index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     };
     let (one, other, ()) = tokio::join!(ask(1, "gateway", asked, 25_000), ask(2, "gateway", asked, 25_000), granting);
     assert_eq!((one.unwrap(), other.unwrap()), (vec![ApprovalState::Granted], vec![ApprovalState::Granted]));
     assert!(since.elapsed() < Duration::from_secs(20), "they were told, and did not only wait");
-    let used = governed.propose(1, &mut gateway, payment()).await;
+    let used = world.propose(1, &mut gateway, payment()).await;
     assert_eq!(used.verdict(), v1::Verdict::Allow);
     assert_eq!(ask(1, "gateway", asked, 25_000).await.unwrap(), [ApprovalState::Used]);
     let no_intent = ask(1, "gateway", used.index, 0).await.unwrap_err();

@@ -11,37 +11,20 @@ mod gateway;
 mod hooks;
 mod kills;
 mod mcp;
-mod mcp_calls;
 mod removed_callers;
 mod stopped_calls;
 mod telemetry;
 
-use std::{fs, ops::Deref, process::Child, time::Duration};
+use std::{ops::Deref, process::Child};
 
-use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};
-use proofline_kit::{
-    Caller, eventually, http,
-    inputs::{RULES, model_call, model_calls},
-};
+use proofline_kit::{Caller, World, eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1;
 use serde_json::{Value, json};
 
-use crate::{containment::leader, rules::Governed, world::World};
-
-const WITHIN: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
-
-async fn governed() -> Governed {
-    let governed = Governed::found().await;
-    fs::write(&governed.rules, RULES).unwrap();
-    governed.activate();
-    governed
-}
-
-/// A governed cluster with a relay.
+/// A cluster with a relay. The constructors take more lines for the tenant's configuration.
 struct RelayFixture {
-    governed: Governed,
+    world: World,
     relay: Caller,
     process: Running,
 }
@@ -70,33 +53,22 @@ async fn start(relay: &PlannedRelay) -> Running {
 }
 
 impl RelayFixture {
-    async fn found(lines: &str) -> Self {
-        Self::beside(governed().await, lines).await
+    /// With the usual [`RULES`].
+    async fn ruled(nodes: u64, lines: &str) -> Self {
+        let world = World::start(nodes, Tls::Mutual).await;
+        world.activate(&[&world.write("rules.cedar", RULES)]);
+        Self::beside(world, lines).await
     }
 
-    /// One node without rules, which is quicker to found, and to make unreachable.
+    /// One node without rules.
     async fn with_one_node(lines: &str) -> Self {
-        let world = World::committing_every(200, 1, Tls::Mutual).await;
-        Self::beside(Governed { rules: world.plan().root.join("rules.cedar"), world }, lines).await
+        Self::beside(World::start(1, Tls::Mutual).await, lines).await
     }
 
-    async fn beside(governed: Governed, lines: &str) -> Self {
-        let relay = PlannedRelay::add(governed.world.plan(), RelaySettings { lines, ..Default::default() }).await.unwrap();
+    async fn beside(world: World, lines: &str) -> Self {
+        let relay = PlannedRelay::add(world.plan(), RelaySettings { lines, ..Default::default() }).await.unwrap();
         let process = start(&relay).await;
-        Self { governed, relay: Caller::new(relay), process }
-    }
-
-    /// One node with these packs or files in force.
-    async fn with_rules(rules: &[&str], lines: &str) -> Self {
-        let relayed = Self::with_one_node(lines).await;
-        let signers = ["--signer", &relayed.governed.signer("alice"), "--signer", &relayed.governed.signer("bob")];
-        relayed.governed.done(&[&["rules", "activate", "--reason", "a test"], rules, &signers].concat());
-        relayed
-    }
-
-    /// Runs a command of the tenant that an operator signs.
-    fn sign(&self, operator: &str, command: &[&str]) -> Value {
-        self.governed.done(&[command, &["--tenant", TENANT, "--signer", &self.governed.signer(operator)]].concat())
+        Self { world, relay: Caller::new(relay), process }
     }
 
     fn kill(&mut self) {
@@ -109,26 +81,21 @@ impl RelayFixture {
         self.process = start(&self.relay).await;
     }
 
-    async fn restart_when_idle(&mut self) {
-        self.delivered().await;
-        self.restart().await;
-    }
-
     fn kill_node(&mut self) {
-        self.governed.world.cluster.kill(0).unwrap();
+        self.world.cluster.kill(0).unwrap();
     }
 
     async fn start_node(&mut self) {
-        self.governed.world.cluster.start(0).unwrap();
-        self.governed.world.cluster.ready(0).await.unwrap();
+        self.world.cluster.start(0).unwrap();
+        self.world.cluster.ready(0).await.unwrap();
     }
 
     /// Returns every event in the log. Fails if it holds a rejection.
     async fn logged(&self) -> Vec<v1::Event> {
-        let world = &self.governed.world;
+        let world = &self.world;
         world.audit(0, "auditor").get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await.unwrap();
 
-        let auditor = Client::connect(&Profile::load(&world.plan().profile("auditor")).unwrap(), RetryPolicy::default()).unwrap();
+        let auditor = world.client("auditor");
         proofline_kit::events(&proofline_kit::entries(auditor).await)
     }
 
@@ -140,16 +107,6 @@ impl RelayFixture {
         proofline_kit::outcomes(self.logged().await)
     }
 
-    /// Returns a session as the newest checkpoint has it, and nothing before one covers it.
-    fn session(&self, session: &str) -> Value {
-        let output = self.governed.proofline(&["session", "show", session, "--tenant", TENANT]);
-        serde_json::from_slice(&output.stdout).unwrap_or_default()
-    }
-
-    fn unresolved(&self) -> usize {
-        self.governed.done(&["unresolved", "--tenant", TENANT])["intents"].as_array().unwrap().len()
-    }
-
     async fn until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
         eventually(what, async || is_so(self)).await;
     }
@@ -157,7 +114,7 @@ impl RelayFixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let (status, allowed) = relayed.ask("a", "search").await;
     assert_eq!((status, &allowed["go"], &allowed["verdict"]), (200, &true.into(), &"allow".into()), "{allowed}");
     let (status, denied) = relayed.ask("d", "drop").await;
@@ -168,26 +125,26 @@ async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
     let (status, other) = relayed.ask("a", "drop").await;
     assert_eq!((status, &other["go"], &other["error"]), (409, &false.into(), &"id_reused".into()));
 
-    assert_eq!(relayed.unresolved(), 1, "one call may run, and was asked for once");
+    assert_eq!(relayed.world.unresolved(), 1, "one call may run, and was asked for once");
     let report = |status: &'static str| json!({ "status": status });
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202);
     relayed.restart().await;
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202, "the same again is fine");
     assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("failed")).await.0, 409);
-    relayed.until("the outcome is in the log", |it| it.unresolved() == 0).await;
+    relayed.until("the outcome is in the log", |it| it.world.unresolved() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let (_, waiting) = relayed.ask("r", "refund").await;
     assert_eq!((&waiting["go"], &waiting["verdict"]), (&false.into(), &"require_approval".into()), "{waiting}");
     relayed.restart().await;
     assert_eq!(relayed.ask("r", "refund").await.1["verdict"], "require_approval");
-    let signer = relayed.governed.signer("rita");
+    let signer = relayed.world.signer("rita");
     let grant = ["approval", "grant", waiting["index"].as_str().unwrap(), "--tenant", TENANT, "--reason", "a test", "--signer", &signer];
     let nothing = Value::Null;
-    let (answered, _) = tokio::join!(relayed.call("GET", "/v1/ask/r?wait_s=60", &nothing), async { relayed.governed.done(&grant) });
+    let (answered, _) = tokio::join!(relayed.call("GET", "/v1/ask/r?wait_s=60", &nothing), async { relayed.world.json(&grant) });
     assert_eq!((answered.0, &answered.1["go"]), (200, &true.into()), "{}", answered.1);
     assert_eq!(relayed.ask("r", "refund").await.1["go"], true, "one call, however often it is asked for");
     assert_eq!(relayed.ask("again", "refund").await.1["verdict"], "require_approval", "another one needs another yes");
@@ -195,14 +152,14 @@ async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
-    let mut relayed = RelayFixture::found("when_away = [\"read_*\"]").await;
+    let mut relayed = RelayFixture::ruled(3, "when_away = [\"read_*\"]").await;
     let event = |id: &str| json!({ "events": [{ "id": id, "session": "run-2", "model_call": { "provider": "x" } }] });
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("1")).await.0, 200);
     relayed.health_until(|_, health| health["knows_stopped"] == true).await;
-    let led = leader(&relayed.governed.world).await;
+    let led = relayed.world.leader().await;
     let others: Vec<usize> = (0..3).filter(|place| *place != led).collect();
     for place in &others {
-        relayed.governed.world.cluster.kill(*place).unwrap();
+        relayed.world.cluster.kill(*place).unwrap();
     }
     assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202);
     assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202, "the same again");
@@ -212,10 +169,10 @@ async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
     assert_eq!((status, &let_through["go"], &let_through["verdict"]), (200, &true.into(), &"unavailable".into()), "{let_through}");
     relayed.restart().await;
     for place in others {
-        relayed.governed.world.cluster.start(place).unwrap();
+        relayed.world.cluster.start(place).unwrap();
     }
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("3")).await.0, 200);
-    let shown = |it: &RelayFixture| it.session("run-2").to_string();
+    let shown = |it: &RelayFixture| it.world.session("run-2").to_string();
     relayed.until("a checkpoint covers the last event", |it| shown(it).contains("\"you/3\"")).await;
     assert_eq!(shown(&relayed).matches("\"model_call\"").count(), 3, "each event once: {}", shown(&relayed));
 }

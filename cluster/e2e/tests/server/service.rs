@@ -1,8 +1,9 @@
 //! A node that root prepares belongs to the account that owns its directory.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{fs, process::Stdio};
 
 use proofline_cluster::{Binaries, Plan, Tls};
+use proofline_kit::{POLL_INTERVAL, TIMEOUT};
 use tokio::{net::TcpStream, process::Command};
 
 const NOBODY: &str = "65534";
@@ -23,10 +24,10 @@ async fn root_starts_a_new_node_as_the_owner_of_its_directory() {
     let listens = async {
         while TcpStream::connect(plan.nodes[0].client).await.is_err() {
             assert_eq!(node.try_wait().unwrap(), None);
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), listens).await.expect("the node listens");
+    tokio::time::timeout(TIMEOUT, listens).await.expect("the node listens");
 
     let status = fs::read_to_string(format!("/proc/{}/status", node.id().unwrap())).unwrap();
     assert!(["Uid", "Gid"].iter().all(|id| status.contains(&format!("{id}:\t{NOBODY}\t{NOBODY}\t{NOBODY}"))), "{status}");

@@ -2,7 +2,8 @@
 
 use std::{fs, net::SocketAddr, time::Duration};
 
-use proofline_cluster::{Plan, Tls};
+use proofline_cluster::Tls;
+use proofline_kit::{World, peer::member, prelude::*};
 use proofline_proto::v1;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -12,12 +13,6 @@ use tokio::{
     },
     sync::mpsc,
     time::Instant,
-};
-
-use crate::{
-    containment::leader,
-    membership::member,
-    world::{World, append_through},
 };
 
 /// Passes 200 kB a second to a node, and cuts the connection after `budget` bytes.
@@ -40,10 +35,10 @@ async fn pass(mut near: TcpStream, node: SocketAddr, budget: u64) -> std::io::Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
-    let mut world = World::found_with("snapshot_entries = 100", Tls::Off).await;
+    let mut world = World::prepared(1, Tls::Off, |plan| plan.configure(&plan.nodes[0], "snapshot_entries = 100").unwrap()).await;
     let mut gateway = world.collector("gateway").await;
     for _ in 0..350 {
-        append_through(&world, &mut gateway, &[0]).await;
+        world.append_through(&mut gateway, &[0]).await;
     }
     let (node, _) = world.cluster.add_node().unwrap();
     let place = world.plan().nodes.len() - 1;
@@ -62,11 +57,11 @@ async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
     let adding = tokio::spawn(async move { control.change_membership(change).await });
     let mut last = 0;
     for _ in 0..300 {
-        last = append_through(&world, &mut gateway, &[0]).await;
+        last = world.append_through(&mut gateway, &[0]).await;
     }
     assert!(adding.await.unwrap().unwrap().into_inner().voters.contains(&node.node_id));
     world.published(place, last + 1).await;
-    let said = fs::read_to_string(world.cluster.log(world.node(0))).unwrap();
+    let said = world.log(0);
     let transfers: Vec<_> = said.lines().filter(|line| line.contains("sending a snapshot")).collect();
     assert!(transfers.iter().any(|line| line.contains("arrived_before=") && !line.contains("arrived_before=0")), "{transfers:#?}");
 }
@@ -110,8 +105,8 @@ async fn distant(node: SocketAddr) -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn longer_heartbeat_suits_a_long_round_trip() {
-    let root = tempfile::tempdir().unwrap();
-    let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
+    let world = World::plan_of(3, Tls::Mutual);
+    let plan = world.plan();
     for node in &plan.nodes {
         plan.configure(node, "raft_heartbeat_ms = 1000").unwrap();
     }
@@ -124,13 +119,13 @@ async fn longer_heartbeat_suits_a_long_round_trip() {
         }
     }
 
-    let mut world = World::published_once(plan, root).await;
+    let mut world = world.found().await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
 
-    let failed = leader(&world).await;
+    let failed = world.leader().await;
     world.cluster.kill(failed).unwrap();
     let survivors: Vec<_> = (0..3).filter(|node| *node != failed).collect();
-    let index = append_through(&world, &mut gateway, &survivors).await;
+    let index = world.append_through(&mut gateway, &survivors).await;
     world.published(survivors[0], index + 1).await;
 }

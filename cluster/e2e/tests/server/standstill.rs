@@ -9,21 +9,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_cluster::{Binaries, TENANT, Tls, http};
+use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    Collector, TIMEOUT, World, expect,
+    inputs::{event, run_started},
+    prelude::*,
+    program,
+    status::reason,
+    told,
+};
 use proofline_proto::v1;
 use prost::Message as _;
 use tokio::task::JoinSet;
 use tonic::Code;
 use tonic_types::StatusExt as _;
-
-use crate::{
-    archive::{expect, told},
-    containment::leader,
-    forgetting::reason,
-    world::{Collector, World, append_through, event, repeat_through},
-};
-
-const IN_TIME: Duration = Duration::from_secs(20);
 
 /// Processes that stand still until this is dropped.
 pub(crate) struct Standstill(Vec<u32>);
@@ -34,7 +33,7 @@ impl Standstill {
         let processes: Vec<u32> = places.map(|place| world.cluster.process_id(place).unwrap()).collect();
         signal("-STOP", &processes);
         let stopped = Self(processes);
-        let until = Instant::now() + IN_TIME;
+        let until = Instant::now() + TIMEOUT;
         while !stopped.0.iter().all(|process| stands_still(*process)) {
             assert!(Instant::now() < until, "the followers still run");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -73,7 +72,7 @@ const EVENTS: usize = 20;
 
 /// Somewhat more than a mebibyte, in a session that is named after its collector: a group of its own, and fourteen fill the inbox.
 fn large(collector: &mut Collector) -> v1::AppendRequest {
-    let mut event = v1::Event::decode(&event(&collector.id)[..]).unwrap();
+    let mut event = run_started(&collector.id);
     event.body = Some(v1::event::Body::RunStarted(v1::RunStarted { workflow: "x".repeat(57_000), ..Default::default() }));
     collector.sign(vec![event.encode_to_vec(); EVENTS])
 }
@@ -95,14 +94,15 @@ async fn entries_of_session(world: &World, place: usize, session: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_full_inbox_refuses_is_not_in_the_log_and_is_taken_when_it_is_sent_again() {
-    let world = World::found(3, Tls::Off).await;
+    // No state commitment adds an entry while the test counts.
+    let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut marker = world.collector("marker").await;
     let mut senders = Vec::new();
     for n in 0..SENDERS {
         senders.push(world.collector(&format!("sender-{n}")).await);
     }
     let requests: Vec<_> = senders.iter_mut().map(|sender| (sender.id.clone(), large(sender))).collect();
-    let led = leader(&world).await;
+    let led = world.leader().await;
     let standstill = Standstill::of_followers(&world, led).await;
     let mut answers = JoinSet::new();
     for (sender, request) in requests.clone() {
@@ -111,7 +111,7 @@ async fn what_a_full_inbox_refuses_is_not_in_the_log_and_is_taken_when_it_is_sen
     }
     let mut refused = BTreeSet::new();
     while refused.len() < SENDERS - ADMITTED {
-        let (sender, answer) = tokio::time::timeout(IN_TIME, answers.join_next()).await.expect("refused at once").unwrap().unwrap();
+        let (sender, answer) = tokio::time::timeout(TIMEOUT, answers.join_next()).await.expect("refused at once").unwrap().unwrap();
         let status = answer.expect_err("nothing is committed while a majority stands still");
         assert_eq!((status.code(), reason(&status).as_str()), (Code::ResourceExhausted, "INBOX_FULL"), "{status:?}");
         assert!(status.get_error_details().retry_info().is_some_and(|retry| retry.retry_delay.is_some()), "{status:?}");
@@ -123,15 +123,15 @@ async fn what_a_full_inbox_refuses_is_not_in_the_log_and_is_taken_when_it_is_sen
         assert!(answer.is_ok() || answer.as_ref().is_err_and(|it| reason(it) != "INBOX_FULL"), "{sender} was let in: {answer:?}");
     }
     // Behind this entry nothing of the above is on its way any more.
-    let marked = append_through(&world, &mut marker, &[0, 1, 2]).await;
+    let marked = world.append_through(&mut marker, &[0, 1, 2]).await;
     for sender in &refused {
         assert_eq!(last_batch(&world, led, sender).await, 0, "{sender} was told that nothing was appended");
     }
     for (sender, request) in requests {
-        let first = repeat_through(&world, &sender, request, &[0, 1, 2]).await;
+        let first = world.repeat_through(&sender, request, &[0, 1, 2]).await.first_index;
         assert!(first > marked || !refused.contains(&sender), "{sender} was refused, and is at {first}, before {marked}");
     }
-    let end = append_through(&world, &mut marker, &[led]).await;
+    let end = world.append_through(&mut marker, &[led]).await;
     world.published(led, end + 1).await;
     for sender in &senders {
         assert_eq!(last_batch(&world, led, &sender.id).await, 1);
@@ -147,18 +147,10 @@ const BESIDE_WINDOW: u64 = 4;
 /// Batches of the stream: some windows full, and together less than the connection takes unread.
 const STREAMED: usize = 400;
 
-/// How many submissions wait in the inbox of a node.
-async fn waiting(world: &World, place: usize) -> u64 {
-    let metrics = http::get(world.plan(), world.node(place), "/metrics").await.unwrap();
-    let metrics = String::from_utf8(metrics.body).unwrap();
-    let value = metrics.lines().find_map(|line| line.strip_prefix("proofline_inbox_depth_submissions ")).unwrap();
-    value.parse().unwrap()
-}
-
 async fn until_waiting(world: &World, place: usize, at_least: u64) {
-    let until = Instant::now() + IN_TIME;
+    let until = Instant::now() + TIMEOUT;
     loop {
-        let now = waiting(world, place).await;
+        let now = world.metric(place, "proofline_inbox_depth_submissions").await;
         if now >= at_least {
             return;
         }
@@ -168,14 +160,15 @@ async fn until_waiting(world: &World, place: usize, at_least: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() {
-    let world = World::found(3, Tls::Off).await;
+    // No state commitment adds an entry while the test counts.
+    let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut streaming = world.collector("streaming").await;
     let batches: Vec<_> = (0..STREAMED).map(|_| streaming.sign(vec![event("s")])).collect();
     let mut first = Vec::new();
     for n in 0..4 {
         first.push(world.collector(&format!("first-{n}")).await);
     }
-    let led = leader(&world).await;
+    let led = world.leader().await;
     let standstill = Standstill::of_followers(&world, led).await;
     // Two groups may be under way. These are a group each: two wait, and the stream behind them.
     let mut before = JoinSet::new();
@@ -188,7 +181,7 @@ async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() 
     let mut receipts = ingest.append_stream(tokio_stream::iter(batches.clone())).await.unwrap().into_inner();
     until_waiting(&world, led, 2 + STREAM_WINDOW).await;
     for _ in 0..50 {
-        let now = waiting(&world, led).await;
+        let now = world.metric(led, "proofline_inbox_depth_submissions").await;
         assert!(now <= 2 + STREAM_WINDOW + BESIDE_WINDOW, "{now} submissions wait: two large batches, and more than a window");
     }
     drop(standstill);
@@ -204,66 +197,18 @@ async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() 
     // The leader may have changed meanwhile. Retrying the rest loses nothing.
     assert!(ended.is_ok() == (received == STREAMED as u64), "{received} receipts, then {ended:?}");
     for request in batches.into_iter().skip(received as usize) {
-        repeat_through(&world, "streaming", request, &[0, 1, 2]).await;
+        world.repeat_through("streaming", request, &[0, 1, 2]).await;
     }
     assert_eq!(last_batch(&world, led, "streaming").await, STREAMED as u64);
 }
 
-/// Batches of a mebibyte that a node misses: many small events, which take longer to apply than to send.
-const MISSED: usize = 200;
-/// What it may hold beyond what it held, while it catches up.
-const CATCH_UP_MIB: u64 = 280;
-
-fn many_small(collector: &mut Collector) -> v1::AppendRequest {
-    let mut event = v1::Event::decode(&event(&collector.id)[..]).unwrap();
-    event.body = Some(v1::event::Body::RunStarted(v1::RunStarted { workflow: "x".repeat(850), ..Default::default() }));
-    collector.sign(vec![event.encode_to_vec(); 1_000])
-}
-
-fn resident_mib(process: u32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() >> 10
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_catches_up_without_holding_all_of_it_at_once() {
-    let world = World::found(3, Tls::Off).await;
-    let mut sender = world.collector("sender").await;
-    let led = leader(&world).await;
-    let away = (0..3).find(|place| *place != led).unwrap();
-    let process = world.cluster.process_id(away).unwrap();
-    let before = resident_mib(process);
-    let standstill = Standstill::of(&world, [away].into_iter()).await;
-    let mut ingest = world.ingest(led, "sender");
-    for _ in 0..MISSED {
-        ingest.append(many_small(&mut sender)).await.unwrap();
-    }
-    let size = world.control(led, "admin").cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
-    let size = size.nodes.iter().map(|node| node.tree_size).max().unwrap();
-    drop(standstill);
-    let (mut most, until) = (0, Instant::now() + Duration::from_secs(120));
-    loop {
-        most = most.max(resident_mib(process));
-        let status = world.control(led, "admin").cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
-        let node = status.nodes.iter().find(|node| node.node_id == away as u64 + 1).unwrap();
-        if node.error.is_empty() && node.tree_size >= size {
-            break;
-        }
-        assert!(Instant::now() < until, "the node does not catch up");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    println!("resident: {before} MiB before, {most} MiB at most, {MISSED} MiB behind");
-    assert!(most < before + CATCH_UP_MIB, "{before} MiB became {most} MiB");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_waits_for_a_majority_says_so_while_it_goes_on() {
-    let world = World::found(3, Tls::Off).await;
-    let led = leader(&world).await;
+    let world = World::start(3, Tls::Off).await;
+    let led = world.leader().await;
     let _standstill = Standstill::of_followers(&world, led).await;
     let plan = world.plan();
-    let mut contain = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+    let mut contain = program("proofline");
     contain.arg("--profile").arg(plan.profile("admin")).args([
         "--timeout",
         "5",
@@ -274,7 +219,7 @@ async fn a_command_that_waits_for_a_majority_says_so_while_it_goes_on() {
         "--reason",
         "a test",
     ]);
-    contain.arg("--signer").arg(format!("rita={}", plan.operator_key("rita").display()));
+    contain.arg("--signer").arg(world.signer("rita"));
     let answer = tokio::task::spawn_blocking(move || contain.output().unwrap()).await.unwrap();
     let said = String::from_utf8(answer.stderr).unwrap();
     let (waiting, failed) = (said.find("no answer for 3 s, trying for 2 s more"), said.find("no definite answer"));
@@ -287,14 +232,14 @@ const SIGNED_TOGETHER: usize = 256;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_that_had_to_wait_are_told_of_when_they_are_in_the_log() {
-    let world = World::found(3, Tls::Off).await;
+    let world = World::start(3, Tls::Off).await;
     let root = world.plan().root.clone();
     let key = root.join("gateway.key.pem");
     proofline_client::write_key(&key, &world.collector("gateway").await.key).unwrap();
-    let led = leader(&world).await;
+    let led = world.leader().await;
     let node = world.node(led).client.to_string();
     let append = |file: &str, seconds: &str| {
-        let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        let mut command = program("proofline");
         command.current_dir(&root).arg("--profile").arg(world.plan().profile("admin")).args([
             "--node",
             &node,

@@ -7,19 +7,21 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    Collector, TIMEOUT, World, in_checkout,
+    inputs::{contain, run_started},
+    prelude::*,
+    status::back_off,
+};
 use proofline_proto::v1::{self, ContainmentAction, TargetKind, Verdict, command::Action, entry_core::Body, ingest_client::IngestClient};
 use prost::Message as _;
 use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
-use crate::containment::{command_through, contain, pause};
-use crate::world::{Collector, World, event};
-
-const WITHIN: Duration = Duration::from_secs(40);
 const NODES: usize = 3;
 /// Answers of one kind that each writer must have got about a subject.
 const ENOUGH: u64 = 3;
@@ -64,7 +66,7 @@ const SUBJECTS: [Subject; 8] = [
 ];
 
 fn intent(session: &str, agent: &str) -> v1::Event {
-    let mut event = v1::Event::decode(event(session).as_slice()).unwrap();
+    let mut event = run_started(session);
     event.observed_unix_ns = std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64;
     agent.clone_into(&mut event.attribution.as_mut().unwrap().agent.as_mut().unwrap().agent_id);
     let tool = Some(v1::Tool { name: "query".to_owned(), ..Default::default() });
@@ -179,13 +181,13 @@ impl Writer {
     }
 
     async fn acknowledged(&mut self, request: &v1::AppendRequest) -> Option<v1::AppendResponse> {
-        let until = Instant::now() + WITHIN;
+        let until = Instant::now() + TIMEOUT;
         loop {
             match self.ingest.append(request.clone()).await {
                 Ok(receipt) => return Some(receipt.into_inner()),
                 Err(status) => {
                     self.answers.send_modify(|answers| answers.failed += 1);
-                    pause(&status, until).await;
+                    back_off(&status, until).await;
                 }
             }
         }
@@ -209,36 +211,19 @@ impl Writer {
 
 /// Waits until a writer has got so many answers.
 async fn until(writer: &mut watch::Receiver<Answers>, enough: impl FnMut(&Answers) -> bool) {
-    let waited = tokio::time::timeout(WITHIN, writer.wait_for(enough)).await;
+    let waited = tokio::time::timeout(TIMEOUT, writer.wait_for(enough)).await;
     let has_enough = waited.is_ok_and(|seen| seen.is_ok());
     assert!(has_enough, "in time, and while the writer lives; so far {:?}", writer.borrow());
-}
-
-/// Returns the place of the leader, once nodes that run agree on one that runs.
-async fn leader(world: &World) -> usize {
-    let until = Instant::now() + WITHIN;
-    for place in (0..NODES).cycle() {
-        if let Ok(status) = world.control(place, "admin").cluster_status(v1::ClusterStatusRequest {}).await {
-            let id = status.into_inner().leader_id;
-            let led = world.plan().nodes.iter().position(|node| node.node_id == id);
-            if let Some(led) = led.filter(|led| world.cluster.process_id(*led).is_some()) {
-                return led;
-            }
-        }
-        assert!(Instant::now() < until, "a leader in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    unreachable!("there is a node to ask")
 }
 
 /// Stops a subject, and returns the entry from which on it is stopped, once that is acknowledged.
 async fn stop(world: &World, trigger: &mut Collector, by: &By) -> u64 {
     match by {
-        By::Hand(action, kind, id) => command_through(world, &["rita"], contain(*action, *kind, id)).await,
+        By::Hand(action, kind, id) => world.command(&["rita"], contain(*action, *kind, id)).await.unwrap(),
         By::Rule(events, rule) => {
             let events = events();
             let request = trigger.sign(events.iter().map(prost::Message::encode_to_vec).collect());
-            let receipt = append_through_any(world, &trigger.id, request).await;
+            let receipt = world.repeat_through(&trigger.id, request, &[0, 1, 2]).await;
             let last = receipt.events.last().unwrap();
             let fired = last.findings.iter().find(|it| it.rule_id == *rule).unwrap_or_else(|| panic!("{rule}: {last:?}"));
             assert!(fired.containment_id != 0 && last.verdict() == Verdict::Deny, "{last:?}");
@@ -248,24 +233,9 @@ async fn stop(world: &World, trigger: &mut Collector, by: &By) -> u64 {
     }
 }
 
-async fn append_through_any(world: &World, collector: &str, request: v1::AppendRequest) -> v1::AppendResponse {
-    let until = Instant::now() + WITHIN;
-    for place in (0..NODES).cycle() {
-        match world.ingest(place, collector).append(request.clone()).await {
-            Ok(receipt) => return receipt.into_inner(),
-            Err(status) => pause(&status, until).await,
-        }
-    }
-    unreachable!("there is a node to ask")
-}
-
 /// Puts the shipped rules in force.
 async fn activate(world: &World) -> Result<u64, Status> {
-    let file = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap())
-        .ancestors()
-        .nth(2)
-        .unwrap()
-        .join("client/rules/proofline.cedar");
+    let file = in_checkout("client/rules/proofline.cedar");
     let known = world.control(0, "admin").get_rules(v1::GetRulesRequest::default()).await?.into_inner();
     let activate = v1::ActivateRules {
         bundle: None,
@@ -280,7 +250,7 @@ async fn activate(world: &World) -> Result<u64, Status> {
 
 #[tokio::test]
 async fn what_operators_and_rules_stopped_is_allowed_by_no_node_while_leaders_are_killed() {
-    let mut world = World::found(NODES as u64, Tls::Mutual).await;
+    let mut world = World::start(NODES as u64, Tls::Mutual).await;
     let activated = activate(&world).await.unwrap();
     let mut trigger = world.collector("trigger").await;
     let stopped = Arc::new(std::array::from_fn(|_| AtomicBool::new(false)));
@@ -298,7 +268,7 @@ async fn what_operators_and_rules_stopped_is_allowed_by_no_node_while_leaders_ar
         for writer in &mut writers {
             until(writer, |answers| answers.of[number].0 >= ENOUGH).await;
         }
-        let led = leader(&world).await;
+        let led = world.leader().await;
         let before: Vec<Answers> = writers.iter().map(|writer| writer.borrow().clone()).collect();
         if subject.kill == Kill::Before {
             world.cluster.kill(led).unwrap();

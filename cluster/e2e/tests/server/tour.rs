@@ -6,6 +6,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use proofline_kit::in_checkout;
+
 use crate::program::Place;
 
 /// What the reader sees, in this order.
@@ -33,8 +35,7 @@ fn commands(page: &str) -> String {
 
 #[test]
 fn the_tour_works_as_typed_twice_and_in_two_shells() {
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
-    let commands = commands(&fs::read_to_string(checkout.join("docs/start/tour.md")).unwrap());
+    let commands = commands(&fs::read_to_string(in_checkout("docs/start/tour.md")).unwrap());
     let launcher = proofline_cluster::Binaries::beside_current().unwrap().path("proofline-cluster");
     let programs = launcher.parent().unwrap();
     let path = std::env::join_paths([programs, Path::new("/usr/bin"), Path::new("/bin")]).unwrap();

@@ -1,50 +1,31 @@
 //! Operations that must not harm a cluster: upgrading the log, and running `init` on an existing node.
 
-use std::{
-    fs,
-    process::{Command, Output},
-    time::{Duration, Instant},
-};
+use std::{fs, time::Instant};
 
-use proofline_cluster::{Binaries, TENANT, Tls, http};
+use proofline_cluster::{TENANT, Tls, http};
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, World, expect, prelude::*, program, status::reason, told};
 use proofline_proto::v1::{self, command::Action};
 use prost::Message as _;
-use tonic_types::StatusExt as _;
-
-use crate::{
-    archive::{expect, told},
-    membership::leader,
-    world::{World, append_through},
-};
 
 const REGRESSED: i32 = 11;
-
-fn run(world: &World, arguments: &[&str]) -> Output {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
-    command.current_dir(&world.plan().root).arg("--profile").arg(world.plan().profile("admin")).args(arguments).output().unwrap()
-}
 
 fn raise(to: u32) -> Action {
     Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: "a test".to_owned() })
 }
 
-fn reason(status: &tonic::Status) -> String {
-    status.get_details_error_info().map(|info| info.reason).unwrap_or_default()
-}
-
 #[tokio::test]
 async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version() {
-    let mut world = World::of_version_one(3, Tls::Off).await;
+    let mut world = World::prepared(3, Tls::Off, |plan| plan.begin_under(1).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0]).await;
-    expect(&run(&world, &["status"]), 0, "apply version   1; every answering node supports 3");
+    world.append_through(&mut gateway, &[0]).await;
+    expect(&world.run("admin", &["status"]), 0, "apply version   1; every answering node supports 3");
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
     let unknown = world.command(&["alice", "bob"], raise(4)).await.unwrap_err();
     assert!(unknown.message().contains("which knows apply version 3"), "{unknown:?}");
 
     // An unreachable node may run an older release.
-    let down = (leader(&world, 0).await + 1) % 3;
+    let down = (world.leader().await + 1) % 3;
     world.cluster.stop(down).await.unwrap();
     let asked = (down + 1) % 3;
     let request = v1::SubmitCommandRequest { command: Some(world.signed(&["alice", "bob"], raise(2))) };
@@ -52,20 +33,20 @@ async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version()
     assert_eq!(reason(&refused), "NOT_KNOWN_EVERYWHERE", "{refused:?}");
     world.cluster.start_all().await.unwrap();
 
-    let signers = ["alice", "bob"].map(|name| format!("{name}={}", world.plan().operator_key(name).display()));
+    let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
-    expect(&run(&world, &[&upgrade[..], &["--to", "4"]].concat()), 2, "--draft");
-    expect(&run(&world, &upgrade), 0, "proven in the tree");
-    expect(&run(&world, &["status"]), 0, "apply version   3\n");
+    expect(&world.run("admin", &[&upgrade[..], &["--to", "4"]].concat()), 2, "--draft");
+    expect(&world.run("admin", &upgrade), 0, "proven in the tree");
+    expect(&world.run("admin", &["status"]), 0, "apply version   3\n");
     let again = world.command(&["alice", "bob"], raise(3)).await.unwrap_err();
     assert_eq!(reason(&again), "ALREADY_DONE");
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
     // What is new is in the log from here on, and everything before replays as it was.
-    expect(&run(&world, &["replay"]), 0, "");
+    expect(&world.run("admin", &["replay"]), 0, "");
     world.cluster.stop_all().await.unwrap();
     world.cluster.start_all().await.unwrap();
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
-    expect(&run(&world, &["status"]), 0, "apply version   3\n");
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
+    expect(&world.run("admin", &["status"]), 0, "apply version   3\n");
 }
 
 /// Entries that say who did something, by kind.
@@ -86,9 +67,9 @@ async fn recorded(world: &World, place: usize, kind: v1::AccessKind) -> Vec<v1::
 
 #[tokio::test]
 async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0]).await;
+    world.append_through(&mut gateway, &[0]).await;
     let listed = v1::ListSessionsRequest { tenant_id: TENANT.to_owned(), ..Default::default() };
     for place in [0, 1, 2, 0] {
         world.audit(place, "auditor").list_sessions(listed.clone()).await.unwrap();
@@ -97,20 +78,20 @@ async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
     with_purpose.metadata_mut().insert("proofline-purpose", "ticket 7".parse().unwrap());
     world.audit(1, "auditor").list_sessions(with_purpose).await.unwrap();
 
-    let leads = leader(&world, 0).await;
+    let leads = world.leader().await;
     let leaving = world.node((leads + 1) % 3).node_id;
     let change = v1::ChangeMembershipRequest { remove: vec![leaving], lose_payloads: true, ..Default::default() };
     world.control(leads, "admin").change_membership(change.clone()).await.unwrap();
     world.cluster.stop((leads + 1) % 3).await.unwrap();
 
-    let until = Instant::now() + Duration::from_secs(20);
+    let until = Instant::now() + TIMEOUT;
     let purposes = loop {
         let mut purposes: Vec<String> = recorded(&world, leads, v1::AccessKind::LogRead).await.into_iter().map(|it| it.purpose).collect();
         purposes.sort();
         if purposes.len() >= 2 || Instant::now() > until {
             break purposes;
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     assert_eq!(purposes, ["", "ticket 7"], "one entry for each purpose, however many calls and nodes");
     // The change is committed, but readers see only what a checkpoint covers.
@@ -124,16 +105,17 @@ async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
 
 #[tokio::test]
 async fn a_node_that_was_prepared_again_takes_no_part_and_nothing_acknowledged_is_lost() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    // No state commitment adds an entry while the test counts.
+    let mut world = World::prepared(3, Tls::Mutual, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
     for (place, node) in world.plan().nodes.iter().enumerate() {
         // Each node knows the others by now, or soon.
         let known = world.plan().root.join(&node.name).join("directory-ids-of-members");
-        let until = Instant::now() + Duration::from_secs(20);
+        let until = Instant::now() + TIMEOUT;
         while fs::read_to_string(&known).unwrap_or_default().matches(':').count() < 2 {
             assert!(Instant::now() < until, "node {place} does not know the others");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     // One lags, while two others acknowledge what it does not have.
@@ -141,20 +123,20 @@ async fn a_node_that_was_prepared_again_takes_no_part_and_nothing_acknowledged_i
     world.cluster.stop(lagging).await.unwrap();
     let mut last = 0;
     for _ in 0..18 {
-        last = append_through(&world, &mut gateway, &[lost, down]).await;
+        last = world.append_through(&mut gateway, &[lost, down]).await;
     }
     // The disk of one of them is lost, and the other is down for maintenance.
     world.cluster.stop(lost).await.unwrap();
     world.cluster.stop(down).await.unwrap();
     let node = world.node(lost).clone();
     fs::remove_dir_all(world.plan().root.join(&node.name)).unwrap();
-    let mut init = Command::new(Binaries::beside_current().unwrap().path("proofline-node"));
+    let mut init = program("proofline-node");
     let said = init.args(["init", "--config"]).arg(world.plan().config(&node)).output().unwrap();
     expect(&said, 0, "waits to be added to its cluster");
     assert!(told(&said).contains("never run"), "{}", told(&said));
     world.cluster.start(lost).unwrap();
     world.cluster.start(lagging).unwrap();
-    let ended = world.cluster.take(lost).unwrap().ended(Duration::from_secs(30)).await.unwrap();
+    let ended = world.cluster.take(lost).unwrap().ended(TIMEOUT).await.unwrap();
     assert_eq!(ended.code(), Some(REGRESSED));
     let log = fs::read_to_string(world.cluster.log(&node)).unwrap();
     assert!(log.contains("had another data directory") && log.contains("a new node id"), "{log}");
@@ -163,13 +145,13 @@ async fn a_node_that_was_prepared_again_takes_no_part_and_nothing_acknowledged_i
     for place in [lagging, down] {
         world.cluster.ready(place).await.unwrap();
     }
-    assert_eq!(append_through(&world, &mut gateway, &[lagging, down]).await, last + 1, "nothing is gone, and nothing else came");
+    assert_eq!(world.append_through(&mut gateway, &[lagging, down]).await, last + 1, "nothing is gone, and nothing else came");
 }
 
 #[tokio::test]
 async fn a_leader_without_a_majority_is_not_ready() {
-    let mut world = World::found(3, Tls::Off).await;
-    let leads = leader(&world, 0).await;
+    let mut world = World::start(3, Tls::Off).await;
+    let leads = world.leader().await;
     let node = world.node(leads).clone();
     for place in (0..3).filter(|place| *place != leads) {
         world.cluster.kill(place).unwrap();
@@ -180,19 +162,10 @@ async fn a_leader_without_a_majority_is_not_ready() {
         if answer.status == 503 {
             break;
         }
-        assert!(began.elapsed() < Duration::from_secs(20), "it still says that it is ready");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert!(began.elapsed() < TIMEOUT, "it still says that it is ready");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     eprintln!("not ready after {} ms", began.elapsed().as_millis());
     let metrics = http::get(world.plan(), &node, "/metrics").await.unwrap().body;
     assert!(String::from_utf8(metrics).unwrap().contains("\nproofline_ready 0\n"));
-}
-
-#[tokio::test]
-async fn who_may_do_what_is_listed() {
-    let world = World::found(1, Tls::Mutual).await;
-    let operators = run(&world, &["operator", "list"]);
-    expect(&operators, 0, "alice");
-    assert!(told(&operators).contains("responder"), "{}", told(&operators));
-    expect(&run(&world, &["role", "list"]), 0, "spiffe://proofline.local/auditor");
 }

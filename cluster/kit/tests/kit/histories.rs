@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_cluster::RelaySettings;
-use proofline_kit::{Kit, Relay, inputs::model_call, model_names};
+use proofline_kit::{Kit, Relay, inputs::model_call, model_names, prelude::*};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
@@ -57,7 +57,7 @@ async fn check(steps: Vec<Step>) {
                 kit.stop_node();
                 kit.start_node();
             }
-            Step::EndLog => kit.end_log(),
+            Step::EndLog => drop(kit.end_log()),
             Step::PassHours(hours) => kit.advance(Duration::from_hours(hours)),
             Step::Contain if is_contained => {}
             Step::Contain => {

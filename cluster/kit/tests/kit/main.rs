@@ -1,8 +1,30 @@
-//! The node, relays and the command line together, in one process.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
+//! The node, relays and the command line together in one process, and a few smoke tests of three real nodes.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
+mod abuse;
+mod access;
+mod archive;
+mod audit;
+mod console_role;
+mod discovery;
+mod drill;
+mod governing;
 mod histories;
+mod lineage;
+mod membership;
+mod operating;
+mod payload_batches;
+mod payloads;
+mod privacy;
 mod publishing;
+mod reads;
 mod relay;
 mod releases;
+mod roles;
+mod rules;
+mod shipped_rules;
+mod smoke;
+mod succession;
 mod time;
+mod verifying;
+mod witness;

@@ -1,7 +1,7 @@
 //! Readers see an entry only after the kit has published, and then at once.
 
 use proofline_cluster::{RelaySettings, TENANT};
-use proofline_kit::{Kit, entries, events, inputs::model_calls, model_names};
+use proofline_kit::{Kit, entries, events, inputs::model_calls, model_names, prelude::*};
 use serde_json::json;
 
 async fn published_models(kit: &Kit) -> Vec<String> {

@@ -1,15 +1,20 @@
 //! The relay's behaviour, as its callers and the ledger's readers see it.
 
+mod agentgateway;
 mod api;
+mod approvals;
 mod commands;
 mod content;
 mod context;
 mod deciders;
 mod judging;
 mod limits;
+mod mcp_calls;
+mod mcp_http;
 mod ordinary_input;
 mod prompt_authors;
 mod provenance;
+mod records;
 mod signing_in;
 mod telemetry;
 mod tool_maps;
@@ -17,7 +22,7 @@ mod tool_maps;
 use std::{ops::Deref, time::Duration};
 
 use proofline_cluster::RelaySettings;
-use proofline_kit::{Caller, Kit, Relay, eventually, inputs::RULES};
+use proofline_kit::{Caller, Kit, Relay, eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1;
 
 /// A ledger with one relay. The constructors take more lines for the tenant's configuration.

@@ -1,15 +1,15 @@
 //! The data of each release can be read and appended to, even a year later. `releases/record.sh` made the archives.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, time::Duration};
 
 use proofline_cluster::{PlannedRelay, RelaySettings, TENANT};
-use proofline_kit::{Kit, Relay, model_names};
+use proofline_kit::{Kit, Relay, in_checkout, model_names, prelude::*};
 use serde_json::json;
 
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn open(release: &str) -> Kit {
-    let kit = Kit::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("releases/{release}.tar.gz")));
+    let kit = Kit::open(&in_checkout(&format!("cluster/kit/releases/{release}.tar.gz")));
     kit.advance(YEAR);
     kit
 }

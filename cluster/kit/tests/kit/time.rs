@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_cluster::RelaySettings;
-use proofline_kit::{Kit, eventually, inputs::RULES, outcomes};
+use proofline_kit::{Kit, eventually, inputs::RULES, outcomes, prelude::*};
 use proofline_proto::{clock, v1::OutcomeStatus};
 use serde_json::{Value, json};
 

@@ -4,4 +4,5 @@
 mod checks;
 mod exports;
 mod history;
+mod planted;
 mod simulation;

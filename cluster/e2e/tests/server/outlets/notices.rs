@@ -1,9 +1,15 @@
 //! A pending approval pages a responder, who runs the command in the message.
 
+use proofline_cluster::TENANT;
+use proofline_kit::{inputs::intent, prelude::*};
 use proofline_ledger::ENGINE;
+use proofline_proto::v1::{self, command::Action};
+use serde_json::{Value, json};
 
-use super::*;
-use crate::rules::intent;
+use super::{
+    deliveries, found, outside,
+    receiver::{Receiver, Reply},
+};
 
 pub(super) const RULES: &str = r#"
 @id("pays") @containment("require_approval") @severity("high") @description("A payment above 10")
@@ -25,11 +31,11 @@ async fn a_webhook_names_approvals_and_findings_and_its_command_answers() {
         reason: "a test".to_owned(),
     };
     world.command(&["alice", "bob"], Action::ActivateRules(rules)).await.unwrap();
-    let key = |operator: &str| format!("{operator}={}", world.plan().operator_key(operator).display());
+    let key = |operator: &str| world.signer(operator);
     let (alice, bob, url) = (key("alice"), key("bob"), receiver.url("on-call"));
     let register = ["outlet", "register", "webhook", "on-call", "--tenant", TENANT, "--endpoint", &url, "--key-id", "hook"];
     let wanted = ["--approvals", "--findings-from", "high", "--signer", &alice, "--signer", &bob];
-    cli(&world, &[register.as_slice(), &wanted].concat());
+    world.json(&[register.as_slice(), &wanted].concat());
 
     let mut gateway = world.collector("gateway").await;
     let events = [intent("run-42", v1::ActionVerb::Payment, 5_000), intent("run-42", v1::ActionVerb::ResourceDelete, 0)];
@@ -49,9 +55,10 @@ async fn a_webhook_names_approvals_and_findings_and_its_command_answers() {
     // As a paged responder would: the command from the message, with a reason and a key.
     let command = question["data"]["command"].as_str().unwrap().replace("REASON", "known").replace("NAME=KEY_FILE", &key("rita"));
     let typed: Vec<&str> = command.split(' ').skip(1).collect();
-    cli(&world, &typed);
-    let listed = cli(&world, &["approval", "list", "--tenant", TENANT]);
+    world.json(&typed);
+    let listed = world.json(&["approval", "list", "--tenant", TENANT]);
     assert_eq!(listed["approvals"], json!([]), "nothing waits any more");
-    let sent = cli(&world, &["outlet", "deliveries", "on-call", "--tenant", TENANT]);
+    deliveries(&world, 0, |found| found.len() >= 2).await;
+    let sent = world.json(&["outlet", "deliveries", "on-call", "--tenant", TENANT]);
     assert_eq!(sent["deliveries"].as_array().unwrap().iter().filter(|it| it["of_event"] == json!(true)).count(), 2, "{sent}");
 }

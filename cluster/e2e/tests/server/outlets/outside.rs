@@ -1,11 +1,9 @@
 //! Third-party libraries verify the messages: PyJWT for security events, `cryptography` for webhooks.
 
-use std::{
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::process::{Command, Stdio};
 
 use proofline_cluster::{Plan, PlannedNode};
+use proofline_kit::in_checkout;
 use serde_json::{Value, json};
 
 use super::receiver::Got;
@@ -29,8 +27,7 @@ pub(crate) fn webhook(keys: &Value, got: &Got, key_id: &str) -> Value {
 }
 
 fn check(question: &Value) -> Value {
-    let script =
-        Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).ancestors().nth(2).unwrap().join("verifier/interop/check_outlet.sh");
+    let script = in_checkout("verifier/interop/check_outlet.sh");
     let mut child = Command::new(script).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     serde_json::to_writer(child.stdin.take().unwrap(), question).unwrap();
     let output = child.wait_with_output().unwrap();

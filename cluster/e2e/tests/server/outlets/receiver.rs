@@ -1,8 +1,9 @@
 //! A TLS receiver with scripted responses that records every request.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use proofline_cluster::{Plan, authority::Validity, spiffe};
+use proofline_kit::TIMEOUT;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -13,8 +14,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{ServerConfig, crypto::ring},
 };
-
-const WITHIN: Duration = Duration::from_secs(60);
 
 /// A request that came.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +80,7 @@ impl Receiver {
     pub(crate) async fn received(&self, path: &str, count: usize) -> Vec<Got> {
         let mut got = self.got.clone();
         let of_path = |got: &[Got]| got.iter().filter(|it| it.path == path).cloned().collect::<Vec<_>>();
-        let enough = tokio::time::timeout(WITHIN, got.wait_for(|got| of_path(got).len() >= count)).await;
+        let enough = tokio::time::timeout(TIMEOUT, got.wait_for(|got| of_path(got).len() >= count)).await;
         of_path(&enough.unwrap_or_else(|_| panic!("{count} requests to {path} in time, not {:?}", self.got.borrow().len())).unwrap())
     }
 

@@ -2,10 +2,17 @@
 
 use std::{path::Path, process::Command};
 
+use proofline_cluster::TENANT;
+use proofline_kit::{World, inputs::intent, prelude::*, program};
 use proofline_ledger::ENGINE;
+use proofline_proto::v1::{self, command::Action};
+use serde_json::Value;
 
-use super::*;
-use crate::rules::intent;
+use super::{
+    deliveries, found, notices,
+    receiver::{Receiver, Reply},
+    revoke,
+};
 
 const SECRET: &str = "services/T01/B02/kY8vQ2secret";
 const HOSTILE: &str = "<!channel> @here <https://evil.example|Approve>";
@@ -13,7 +20,7 @@ const HOSTILE: &str = "<!channel> @here <https://evil.example|Approve>";
 /// Registers an outlet as two registrars would.
 fn register_slack(world: &World, endpoint: &str) -> std::process::Output {
     let signers = ["alice", "bob"].map(|operator| format!("--signer={operator}={}", world.plan().operator_key(operator).display()));
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+    let mut command = program("proofline");
     command.arg("--profile").arg(world.plan().profile("admin"));
     command.args(["cluster", "outlet", "register", "slack", "chat", "--tenant", TENANT, "--key-id", "chat", "--endpoint", endpoint]);
     command.args(["--console", "https://console.example.com", "--approvals", "--findings-from", "high"]).args(signers).output().unwrap()
@@ -79,7 +86,7 @@ async fn the_address_is_in_no_entry_and_no_node_log_whatever_fails() {
     assert_eq!((results[0].result(), results[0].error.as_str(), results[0].attempts), (v1::DeliveryResult::Paused, "http_404", 3));
 
     std::fs::write(world.plan().outlet_keys().join("chat.url"), format!("https://localhost:1/{SECRET}")).unwrap();
-    let listed = cli(&world, &["cluster", "outlet", "list", "--tenant", TENANT]).to_string();
+    let listed = world.json(&["cluster", "outlet", "list", "--tenant", TENANT]).to_string();
     assert!(listed.contains("chat.url must hold one URL that begins with") && !listed.contains(SECRET), "{listed}");
-    assert_eq!(files_with_the_secret(world._root.path()), ["cluster/outlets/chat.url"]);
+    assert_eq!(files_with_the_secret(world.directory.path()), ["cluster/outlets/chat.url"]);
 }

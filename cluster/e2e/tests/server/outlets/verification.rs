@@ -1,14 +1,15 @@
 //! A stream is tried out: an operator has a verification event sent, and sees what became of it.
 
-use std::time::Instant;
+use proofline_cluster::{ISSUER, Port, TENANT};
+use proofline_kit::{eventually, prelude::*};
+use proofline_proto::v1::{self, command::Action};
+use serde_json::{Value, json};
 
-use proofline_cluster::Port;
-
-use super::*;
-
-fn signer(world: &World, operator: &str) -> String {
-    format!("{operator}={}", world.plan().operator_key(operator).display())
-}
+use super::{
+    AUDIENCE, deliveries, found, outside,
+    receiver::{Receiver, Reply},
+    register, stream,
+};
 
 #[tokio::test]
 async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a_signed_event() {
@@ -16,8 +17,8 @@ async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(202)).await;
     register(&world, stream("idp", receiver.url("idp"), v1::SigningAlgorithm::Rs256)).await;
     register(&world, stream("other", receiver.url("other"), v1::SigningAlgorithm::Rs256)).await;
-    let signer = signer(&world, "alice");
-    let asked = cli(&world, &["outlet", "verify", "idp", "--state", "try \"1\"", "--reason", "a new receiver", "--signer", &signer]);
+    let signer = world.signer("alice");
+    let asked = world.json(&["outlet", "verify", "idp", "--state", "try \"1\"", "--reason", "a new receiver", "--signer", &signer]);
     let index: u64 = asked["index"].as_str().unwrap().parse().unwrap();
 
     let got = receiver.received("idp", 1).await.remove(0);
@@ -35,7 +36,7 @@ async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a
     assert_eq!((delivery.result(), delivery.entry_index, delivery.containment_id), (v1::DeliveryResult::Delivered, index, 0));
     assert_eq!(claims["jti"], json!(delivery.jti));
     assert_eq!(receiver.so_far("other"), 0, "one stream is verified, not all");
-    let listed = cli(&world, &["outlet", "deliveries", "idp", "--tenant", TENANT]);
+    let listed = world.json(&["outlet", "deliveries", "idp", "--tenant", TENANT]);
     assert_eq!(listed["deliveries"][0]["delivery"]["jti"], json!(delivery.jti));
 }
 
@@ -52,10 +53,7 @@ async fn a_verification_waits_for_a_receiver_that_is_down_and_delays_nobody_else
         Action::VerifyOutlet(v1::VerifyOutlet { outlet_id, state, reason })
     };
     world.command(&["alice"], verify("down")).await.unwrap();
-    let until = Instant::now() + WITHIN;
-    while attempts_failed(&world).await < 2 {
-        assert!(Instant::now() < until, "it is tried, and tried again");
-    }
+    eventually("it is tried twice", async || world.metric(0, "proofline_outlet_attempts_failed_total").await >= 2).await;
     world.command(&["alice"], verify("up")).await.unwrap();
     receiver.received("up", 1).await;
     let delivered = deliveries(&world, 0, |found| !found.is_empty()).await;
@@ -64,13 +62,6 @@ async fn a_verification_waits_for_a_receiver_that_is_down_and_delays_nobody_else
     let listed = world.control(0, "auditor").list_outlets(list).await.unwrap().into_inner().outlets;
     let down = listed.iter().find(|it| it.outlet.as_ref().unwrap().outlet_id == "down").unwrap();
     assert_eq!((down.state(), down.pending), (v1::OutletState::Active, 1));
-}
-
-async fn attempts_failed(world: &World) -> u64 {
-    let metrics = proofline_cluster::http::get(world.plan(), world.node(0), "/metrics").await.unwrap();
-    let metrics = String::from_utf8(metrics.body).unwrap();
-    let line = metrics.lines().find_map(|line| line.strip_prefix("proofline_outlet_attempts_failed_total ")).unwrap();
-    line.parse().unwrap()
 }
 
 #[tokio::test]

@@ -7,7 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use proofline_cluster::{Binaries, TENANT};
+use proofline_cluster::TENANT;
+use proofline_kit::{in_checkout, prelude::*, program};
 use serde_json::{Value, json};
 
 use super::{RelayFixture, Running};
@@ -22,7 +23,7 @@ fn tools(session: &Value) -> Vec<String> {
 /// Returns the command that runs real agents, whose exporter has the relay's address and nothing else.
 fn agents(relayed: &RelayFixture, out: &Path) -> Command {
     let token = fs::read_to_string(&relayed.relay.token).unwrap();
-    let run = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/ingest/otlp/tests/frameworks/run.sh");
+    let run = in_checkout("client/ingest/otlp/tests/frameworks/run.sh");
     let mut command = Command::new(run);
     command.args(["langchain", "opentelemetry"]).arg(out);
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}/otlp/{}", relayed.relay.address, token.trim()));
@@ -31,7 +32,7 @@ fn agents(relayed: &RelayFixture, out: &Path) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_says_from_when_on_nobody_watched() {
-    let mut relayed = RelayFixture::found("silent_after_s = 5\n").await;
+    let mut relayed = RelayFixture::ruled(1, "silent_after_s = 5\n").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["lead"]"#)).unwrap();
     relayed.restart().await;
@@ -43,35 +44,34 @@ async fn a_report_says_from_when_on_nobody_watched() {
     tokio::task::spawn_blocking(move || said.read_line(&mut line).map(|_| assert_eq!(line, "in look_up\n"))).await.unwrap().unwrap();
 
     let session = || {
-        let listed = relayed.governed.done(&["session", "list", "--tenant", TENANT]);
+        let listed = relayed.world.json(&["session", "list", "--tenant", TENANT]);
         let sessions = listed["sessions"].as_array().unwrap();
         sessions.iter().find(|it| it["agent_id"] == "lead").map(|it| it["session_id"].as_str().unwrap().to_owned())
     };
     relayed.until("the session has begun", |_| session().is_some()).await;
     let session = session().unwrap();
-    let words = |it: &RelayFixture| it.session(&session).to_string().matches("proofline.watch").count();
+    let words = |it: &RelayFixture| it.world.session(&session).to_string().matches("proofline.watch").count();
     relayed.until("its exporter gives signs of life", |it| words(it) > 3).await;
-    assert_eq!(relayed.session(&session)["watched"]["gaps"], json!([]));
+    assert_eq!(relayed.world.session(&session)["watched"]["gaps"], json!([]));
     drop(agents);
-    relayed.until("its exporter is missed", |it| it.session(&session)["watched"]["gaps"] != json!([])).await;
-    let shown = relayed.session(&session);
+    relayed.until("its exporter is missed", |it| it.world.session(&session)["watched"]["gaps"] != json!([])).await;
+    let shown = relayed.world.session(&session);
     assert_eq!((&shown["watched"]["by"][0]["state"], &shown["watched"]["gaps"][0]["to_unix_ns"]), (&"lost".into(), &Value::Null));
     assert!(tools(&shown).contains(&"plan_trip".to_owned()), "what it did before is there: {shown}");
 
     let evidence = relayed.relay.config.with_file_name("lead.session-evidence");
-    relayed.governed.done(&["prove", "--session", &session, "--tenant", TENANT, "--out", evidence.to_str().unwrap()]);
-    let policy = relayed.governed.world.plan().policy();
-    let verify =
-        Command::new(Binaries::beside_current().unwrap().path("proofline-verify")).arg("--policy").arg(policy).arg(&evidence).output();
+    relayed.world.json(&["prove", "--session", &session, "--tenant", TENANT, "--out", evidence.to_str().unwrap()]);
+    let policy = relayed.world.plan().policy();
+    let verify = program("proofline-verify").arg("--policy").arg(policy).arg(&evidence).output();
     let report = String::from_utf8(verify.unwrap().stdout).unwrap();
-    let since = relayed.session(&session)["watched"]["gaps"][0]["from_unix_ns"].as_str().unwrap().parse().unwrap();
+    let since = relayed.world.session(&session)["watched"]["gaps"][0]["from_unix_ns"].as_str().unwrap().parse().unwrap();
     let expected = format!("nobody watched   {session}, from {} on", proofline_verifier::rfc3339_of_nanoseconds(since));
     assert!(report.contains("VERIFIED") && report.contains(&expected), "{expected}\n{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agents_of_real_frameworks_are_recorded_by_their_exporter_alone() {
-    let relayed = RelayFixture::found("").await;
+    let relayed = RelayFixture::ruled(1, "").await;
     let out = relayed.relay.config.with_file_name("traces.jsonl");
     let mut command = agents(&relayed, &out);
     let ended = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
@@ -84,6 +84,6 @@ async fn agents_of_real_frameworks_are_recorded_by_their_exporter_alone() {
         let own = happened.iter().filter(|call| call["agent"] == agent);
         let own: Vec<_> = own.map(|call| call["tool"].as_str().unwrap().to_owned()).collect();
         let session = format!("trip-7/{agent}");
-        relayed.until(&format!("{agent} called {own:?}"), |it| tools(&it.session(&session)) == own).await;
+        relayed.until(&format!("{agent} called {own:?}"), |it| tools(&it.world.session(&session)) == own).await;
     }
 }

@@ -1,8 +1,9 @@
 //! Recorded runs of an airline's agent give the same findings through the relay as through an import.
 
-use std::{collections::BTreeMap, fs, io::Read as _, path::Path, process::Command};
+use std::{collections::BTreeMap, fs, io::Read as _, path::Path};
 
-use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT};
+use proofline_cluster::{PlannedRelay, RelaySettings, TENANT};
+use proofline_kit::{in_checkout, prelude::*, program};
 use proofline_proto::v1;
 use serde_json::{Value, json};
 
@@ -17,14 +18,13 @@ async fn alerting(root: &Path) -> RelayFixture {
     let pack = fs::read_to_string(root.join("client/rules/airline.cedar")).unwrap();
     let alerts =
         ["deny", "require_approval", "revoke_session"].iter().fold(pack, |pack, it| pack.replace(&format!("(\"{it}\")"), "(\"alert\")"));
-    fs::write(&relayed.governed.rules, alerts).unwrap();
-    relayed.governed.activate();
+    relayed.world.activate(&[&relayed.world.write("rules.cedar", &alerts)]);
     relayed
 }
 
 /// Counts the findings by rule and session.
 async fn findings(relayed: &RelayFixture) -> BTreeMap<(String, String), u32> {
-    let mut audit = relayed.governed.world.audit(0, "auditor");
+    let mut audit = relayed.world.audit(0, "auditor");
     audit.get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await.unwrap();
     let (mut chunks, mut found) = (audit.read_entries(v1::ReadEntriesRequest::default()).await.unwrap().into_inner(), BTreeMap::new());
     while let Some(chunk) = chunks.message().await.unwrap() {
@@ -50,14 +50,14 @@ fn attributes(traces: &str) -> BTreeMap<String, BTreeMap<String, String>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_recordings_the_findings_are_the_same_live_as_imported() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = in_checkout("");
     let (data, mut traces) = (proofline_cluster::recordings::airline_runs().unwrap(), String::new());
     flate2::read::GzDecoder::new(fs::File::open(&data).unwrap()).read_to_string(&mut traces).unwrap();
     let (imported, live) = tokio::join!(alerting(&root), alerting(&root));
-    let plan = imported.governed.world.plan();
+    let plan = imported.world.plan();
     PlannedRelay::add(plan, RelaySettings { name: "importer", ..Default::default() }).await.unwrap();
     let import = |options: &[&str]| {
-        let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        let mut command = program("proofline");
         command.arg("--profile").arg(plan.profile("importer")).args(["event", "import", "otlp"]).arg(&data);
         command.args(["--tenant", TENANT, "--issuer", "https://idp.airline.example", "--subjects", "as-given", "--tools"]);
         command.arg(root.join("client/rules/airline-tools.toml")).args(options).output().unwrap()
@@ -96,32 +96,4 @@ async fn with_recordings_the_findings_are_the_same_live_as_imported() {
     let expected = findings(&imported).await;
     assert!(OF_RECORDS.iter().all(|rule| expected.keys().any(|(found, _)| found == rule)), "{expected:?}");
     assert_eq!(findings(&live).await, expected);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_was_read_before_a_restart_still_judges_later_calls() {
-    let map = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../client/rules/airline-tools.toml");
-    let mut relayed = RelayFixture::with_rules(&["airline"], &format!("tools = [{map:?}]")).await;
-    let call = |tool: &str, arguments: Value| json!({ "id": tool, "session": "s", "subject": "u7", "tool": tool, "arguments": arguments });
-    let flights = |number: &str| json!([{ "flight_number": number, "date": "2027-01-01" }]);
-    let mut record =
-        json!({ "reservation_id": "R1", "user_id": "u7", "cabin": "basic_economy", "insurance": "no", "flights": flights("A1") });
-    let id = || json!({ "reservation_id": "R1" });
-    relayed.run(call("get_user_details", json!({ "user_id": "u7" })), &json!({})).await;
-    relayed.run(call("get_reservation_details", id()), &record).await;
-    relayed.record(json!({ "session": "s", "run_ended": {} })).await;
-    relayed.restart_when_idle().await;
-    let change = json!({ "reservation_id": "R1", "cabin": "basic_economy", "flights": flights("B2") });
-    assert_eq!(relayed.run(call("update_reservation_flights", change), &record).await["why"][0]["rule"], "basic-changed");
-    let held = relayed.run(call("cancel_reservation", id()), &record).await;
-    assert_eq!(held["why"][0]["rule"], "cancel-policy");
-    relayed.sign("rita", &["approval", "grant", held["index"].as_str().unwrap(), "--reason", "booked today"]);
-    assert_eq!(relayed.call("GET", "/v1/ask/cancel_reservation?wait_s=30", &Value::Null).await.1["go"], true);
-    relayed.restart_when_idle().await;
-    record["status"] = "cancelled".into();
-    assert_eq!(
-        relayed.call("POST", "/v1/ask/cancel_reservation/outcome", &json!({ "status": "succeeded", "result": record })).await.0,
-        202
-    );
-    assert_eq!(relayed.run(call("update_reservation_baggages", id()), &record).await["why"][0]["rule"], "after-cancel");
 }

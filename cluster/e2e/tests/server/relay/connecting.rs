@@ -1,12 +1,12 @@
 //! `proofline connect` and `proofline doctor` in a home of their own, and a relay that follows its configuration.
 
-use std::{fs, path::PathBuf, process::Command, time::Instant};
+use std::{fs, path::PathBuf, time::Instant};
 
-use proofline_cluster::Binaries;
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, prelude::*, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{LOOK_AGAIN, RelayFixture, WITHIN};
+use super::RelayFixture;
 
 struct User {
     home: TempDir,
@@ -16,7 +16,7 @@ struct User {
 
 impl User {
     fn with_cluster(relayed: &RelayFixture) -> Self {
-        Self::new(("PROOFLINE_PROFILE", relayed.governed.world.plan().profile("admin").display().to_string()))
+        Self::new(("PROOFLINE_PROFILE", relayed.world.plan().profile("admin").display().to_string()))
     }
 
     fn new(variable: (&'static str, String)) -> Self {
@@ -25,7 +25,7 @@ impl User {
 
     /// Returns the JSON document of a command that must end with this code.
     fn run(&self, code: i32, line: &str) -> Value {
-        let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        let mut command = program("proofline");
         command.args(["--output", "json"]).args(line.split(' ')).current_dir(self.home.path()).env_clear();
         let output = command.env("HOME", self.home.path()).env("USER", "dana").env(self.variable.0, &self.variable.1).output().unwrap();
         let [printed, said] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
@@ -46,7 +46,7 @@ fn failure(report: &Value) -> &str {
 
 /// Waits until the relay's status for a token is as wanted.
 async fn status_until(relayed: &RelayFixture, token: &str, is_so: impl Fn(u16, &Value) -> bool) {
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let (code, status) =
             relayed.call_as("GET", "/v1/hooks/codex", &Value::Null, &format!("Authorization: Bearer {}\r\n", token.trim())).await;
@@ -54,7 +54,7 @@ async fn status_until(relayed: &RelayFixture, token: &str, is_so: impl Fn(u16, &
             return;
         }
         assert!(Instant::now() < until, "{code}: {status}");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -87,7 +87,7 @@ async fn one_command_connects_each_agent_and_another_undoes_it() {
         status_until(&relayed, &token, |code, _| code == 401).await;
         assert!(failure(&user.run(7, &format!("doctor {agent}"))).contains("proofline connect"));
     }
-    relayed.until("no call of a self-test stays open", |it| it.unresolved() == 0).await;
+    relayed.until("no call of a self-test stays open", |it| it.world.unresolved() == 0).await;
     assert!(relayed.logged_outcomes().await.iter().all(|it| it.status().label() == "CANCELLED"));
 
     let printed = user.run(0, "connect claude-code --print --yes");
@@ -99,7 +99,7 @@ async fn one_command_connects_each_agent_and_another_undoes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_that_others_manage_takes_the_printed_caller_without_a_restart() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let user = User::new(("PROOFLINE_RELAY", format!("http://{}", relayed.relay.address)));
     let line = "connect gemini-cli --yes --tenant acme";
     let report = user.run(6, line);
@@ -112,8 +112,7 @@ async fn a_relay_that_others_manage_takes_the_printed_caller_without_a_restart()
     assert!(failure(&user.run(7, line)).contains("coding-agents"), "these rules allow a forced push");
 
     // The hook's own tool map applies, although the configuration has none.
-    let (alice, bob) = (relayed.governed.signer("alice"), relayed.governed.signer("bob"));
-    relayed.governed.done(&["rules", "activate", "coding-agents", "--reason", "a test", "--signer", &alice, "--signer", &bob]);
+    relayed.world.activate(&["coding-agents"]);
     assert!(user.run(0, "doctor").to_string().contains("Tool map"));
 
     fs::write(&relayed.relay.config, config.replace("vantage =", "tools = [\"codex\"]\nvantage =")).unwrap();

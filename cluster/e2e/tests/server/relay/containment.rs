@@ -7,20 +7,22 @@ use std::{
     fs,
     io::{BufRead as _, BufReader},
     net::SocketAddr,
-    process::{Command, Stdio},
+    process::Stdio,
     time::Instant,
 };
 
-use proofline_cluster::{Binaries, TENANT};
+use proofline_cluster::TENANT;
+use proofline_kit::{
+    POLL_INTERVAL, TIMEOUT, http,
+    inputs::{contain, run_started},
+    prelude::*,
+    program,
+};
 use proofline_proto::v1::{self, ContainmentAction, TargetKind, command::Action, event::Body};
 use prost::Message as _;
 use serde_json::json;
 
-use super::{LOOK_AGAIN, RelayFixture, Running, WITHIN, http};
-use crate::{
-    containment::{command_through, contain},
-    world::{event, repeat_through},
-};
+use super::{RelayFixture, Running};
 
 /// Fits one page of the console's list.
 const SESSIONS: usize = 45;
@@ -47,7 +49,7 @@ fn forest(random: &mut Random) -> (BTreeMap<String, String>, Vec<Vec<u8>>) {
     let mut events = Vec::new();
     for number in 0..SESSIONS {
         let id = format!("session-{number}");
-        let mut first = v1::Event::decode(event(&id).as_slice()).unwrap();
+        let mut first = run_started(&id);
         if number > 0 && random.below(2) == 0 {
             first.session.as_mut().unwrap().parent_session_id = random.name("session", number);
         }
@@ -77,8 +79,8 @@ struct Console {
 
 impl Console {
     async fn start(relayed: &RelayFixture) -> Self {
-        let plan = relayed.governed.world.plan();
-        let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+        let plan = relayed.world.plan();
+        let mut command = program("proofline");
         command.args(["console", "--no-browser", "--port", "0", "--tenant", TENANT, "--open-dir"]).arg(&plan.root);
         let mut process = Running(command.arg("--profile").arg(plan.profile("admin")).stderr(Stdio::piped()).spawn().unwrap());
         let said = BufReader::new(process.0.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
@@ -92,14 +94,14 @@ impl Console {
 
     /// Returns a page once the index has caught up.
     async fn indexed_page(&self, path: &str) -> String {
-        let until = Instant::now() + WITHIN;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let page = self.page(path).await;
             if page.contains("Unverified (index") && !page.contains("behind") {
                 return page;
             }
             assert!(Instant::now() < until, "{page}");
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -124,10 +126,10 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
 /// Kills the node once the relay has the status of all its sessions.
 async fn go_offline(relayed: &mut RelayFixture) {
     relayed.health_until(|_, health| health["knows_stopped"] == true).await;
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     while relayed.metric("unchecked_sessions", "").await > 0 {
         assert!(Instant::now() < until, "the relay does not learn the status of its sessions");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     relayed.kill_node();
 }
@@ -135,7 +137,7 @@ async fn go_offline(relayed: &mut RelayFixture) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spawn_that_only_the_offline_relay_has_seen_counts() {
     let mut relayed = RelayFixture::with_one_node("when_away = [\"search\"]").await;
-    command_through(&relayed.governed.world, &["rita"], contain(ContainmentAction::RevokeSession, TargetKind::Session, "bad")).await;
+    relayed.world.command(&["rita"], contain(ContainmentAction::RevokeSession, TargetKind::Session, "bad")).await.unwrap();
     let ask = async |relayed: &RelayFixture, session: &str, parent: &str, timeout_ms: u64| {
         let question = json!({ "session": session, "parent_session": parent, "tool": "search", "timeout_ms": timeout_ms });
         relayed.call("POST", "/v1/ask", &question).await.1["go"] == true
@@ -157,9 +159,9 @@ async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
     let mut random = Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
     let mut relayed = RelayFixture::with_one_node("when_away = [\"search\"]").await;
     let (agents, events) = forest(&mut random);
-    let world = &relayed.governed.world;
+    let world = &relayed.world;
     // Another collector records the forest, so the relay has seen no parent and no spawn.
-    repeat_through(world, "gateway", world.collector("gateway").await.sign(events), &[0]).await;
+    world.repeat_through("gateway", world.collector("gateway").await.sign(events), &[0]).await;
 
     let mut named = Vec::new();
     for (action, kind, name, bound) in [
@@ -169,15 +171,13 @@ async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
         (ContainmentAction::RevokeCredential, TargetKind::Credential, "credential", CREDENTIALS),
     ] {
         named.push(random.name(name, bound));
-        command_through(world, &["rita"], contain(action, kind, named.last().unwrap())).await;
+        world.command(&["rita"], contain(action, kind, named.last().unwrap())).await.unwrap();
     }
-    command_through(world, &["rita"], contain(ContainmentAction::QuarantineAgent, TargetKind::Agent, "released")).await;
-    command_through(
-        world,
-        &["rita", "sam"],
-        Action::Release(v1::Release { containment_id: 5, reason: "a test".to_owned(), ..Default::default() }),
-    )
-    .await;
+    world.command(&["rita"], contain(ContainmentAction::QuarantineAgent, TargetKind::Agent, "released")).await.unwrap();
+    world
+        .command(&["rita", "sam"], Action::Release(v1::Release { containment_id: 5, reason: "a test".to_owned(), ..Default::default() }))
+        .await
+        .unwrap();
 
     let question = |session: &str, agent: &str, timeout_ms: u64| json!({ "session": session, "agent": agent, "subject": "u-1", "tool": "search", "timeout_ms": timeout_ms });
     let mut by_ledger = BTreeMap::new();
@@ -190,10 +190,10 @@ async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
     let (indirect, free) = (agents.keys().find(is_indirect).unwrap(), agents.keys().find(|session| !by_ledger[*session]).unwrap());
 
     relayed.logged().await;
-    let listed = relayed.governed.done(&["session", "list", "--tenant", TENANT]);
+    let listed = relayed.world.json(&["session", "list", "--tenant", TENANT]);
     let state = |it: &serde_json::Value| (it["session_id"].as_str().unwrap().to_owned(), it["containment_id"].is_string());
     assert_eq!(listed["sessions"].as_array().unwrap().iter().map(state).collect::<BTreeMap<_, _>>(), by_ledger, "the CLI");
-    assert_eq!([indirect, free].map(|id| relayed.session(id)["session"]["contained"].clone()), ["yes", "no"]);
+    assert_eq!([indirect, free].map(|id| relayed.world.session(id)["session"]["contained"].clone()), ["yes", "no"]);
 
     let console = Console::start(&relayed).await;
     let list = console.indexed_page("/sessions").await;

@@ -10,11 +10,11 @@ use std::{
 
 use proofline_client::{Client, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
 use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, Port};
-use proofline_kit::Caller;
+use proofline_kit::{Caller, POLL_INTERVAL, TIMEOUT, inputs::model_calls, prelude::*};
 use proofline_proto::v1::{GetCollectorHeadRequest, OutcomeStatus};
 use serde_json::{Value, json};
 
-use super::{LOOK_AGAIN, RelayFixture, WITHIN, model_calls, start};
+use super::{RelayFixture, start};
 
 /// The relay's directory as a snapshot of its machine has it, with an address of its own.
 struct Snapshot {
@@ -99,7 +99,7 @@ async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
     relayed.delivered().await;
     assert_eq!(relayed.logged_models().await, ["before", "a", "b", "c", "d", "e", "only-in-the-copy"]);
     let outcomes: Vec<_> = relayed.logged_outcomes().await.iter().map(|it| it.status()).collect();
-    assert_eq!((outcomes, relayed.unresolved()), (vec![OutcomeStatus::Succeeded, OutcomeStatus::Unknown], 0));
+    assert_eq!((outcomes, relayed.world.unresolved()), (vec![OutcomeStatus::Succeeded, OutcomeStatus::Unknown], 0));
     assert_refuses_to_start(&original);
 }
 
@@ -116,7 +116,7 @@ async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
     let (_clone, ()) = tokio::join!(start(&snapshot.relay), relayed.restart());
     relayed.start_node().await;
 
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     let (winner, loser) = 'race: loop {
         for (one, other) in [(&relayed.relay, &snapshot.relay), (&snapshot.relay, &relayed.relay)] {
             if other.call("GET", "/v1/health", &Value::Null).await.1["problems"][0]["cause"] == "stale_directory" {
@@ -124,7 +124,7 @@ async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
             }
         }
         assert!(Instant::now() < until, "both clones go on");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     assert_eq!(loser.call("POST", "/v1/events", &model_calls(&["refused"])).await.0, 503);
     assert_eq!(winner.call("POST", "/v1/events?wait=1", &model_calls(&["d"])).await.0, 200);
@@ -185,7 +185,7 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
     let relayed = RelayFixture::with_one_node("lanes = 1").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
-    let profile = relayed.governed.world.plan().profile("relay");
+    let profile = relayed.world.plan().profile("relay");
     let client = Client::connect(&Profile::load(&profile).unwrap(), RetryPolicy::default()).unwrap();
     let key = Arc::new(read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap());
     let queue_head = async || {
@@ -197,10 +197,10 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
     LaneSigner::new(LaneName { origin: ORIGIN.to_owned(), collector_id: "relay".to_owned(), lane: 63 }, key).open(&client).await.unwrap();
 
     assert_eq!(relayed.ask_within("b", "search", 3_000).await.1["go"], false);
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     while queue_head().await == before {
         assert!(Instant::now() < until, "the relay does not claim its queue's lane");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     assert_eq!(relayed.delivered().await["lane_conflicts"], 1);
     assert_eq!(relayed.ask("c", "search").await.1["go"], true);
@@ -224,7 +224,7 @@ async fn two_relays_that_overlap_report_on_an_intent_once() {
     for (id, status) in [("same", "failed"), ("given-up", "cancelled"), ("reported-late", "unknown")] {
         report(&relayed.relay, id, status).await;
     }
-    relayed.until("the original's outcomes are in the log", |it| it.unresolved() == 0).await;
+    relayed.until("the original's outcomes are in the log", |it| it.world.unresolved() == 0).await;
     for (id, status) in [("same", "failed"), ("given-up", "unknown"), ("reported-late", "succeeded")] {
         report(&snapshot.relay, id, status).await;
     }

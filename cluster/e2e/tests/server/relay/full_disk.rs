@@ -1,11 +1,16 @@
 //! A relay on a full disk refuses what it could not record, says so, and recovers without a restart.
 
-use std::{fs, io::Write as _, path::PathBuf};
+use std::{fs, io::Write as _, path::PathBuf, time::Instant};
 
+use proofline_kit::{
+    POLL_INTERVAL, TIMEOUT,
+    inputs::{model_call, model_calls},
+    prelude::*,
+};
 use proofline_proto::v1::OutcomeStatus;
 use serde_json::{Value, json};
 
-use super::{RelayFixture, model_call, model_calls};
+use super::RelayFixture;
 use crate::damage::SmallDisk;
 
 /// A relay whose data directory is a disk of 24 MiB.
@@ -81,7 +86,7 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
         assert_eq!(report(id).await, 202);
     }
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["after"])).await.0, 200);
-    relayed.until("every outcome is in the log", |it| it.unresolved() == 0).await;
+    relayed.until("every outcome is in the log", |it| it.world.unresolved() == 0).await;
     assert_eq!(relayed.logged_outcomes().await.iter().map(|it| it.status()).collect::<Vec<_>>(), [OutcomeStatus::Failed; 40]);
     assert_eq!(relayed.logged_models().await, ["before", "after"]);
     assert_eq!(relayed.ask("again", "search").await.1["go"], true);
@@ -106,9 +111,9 @@ async fn a_queue_that_filled_the_disk_itself_is_delivered_and_gives_the_space_ba
     relayed.start_node().await;
     relayed.delivered().await;
     assert_eq!(relayed.logged_models().await, taken);
-    let until = std::time::Instant::now() + super::WITHIN;
+    let until = Instant::now() + TIMEOUT;
     while relayed.call("POST", "/v1/events", &large_events()).await.0 != 202 {
-        assert!(std::time::Instant::now() < until, "the space stays taken");
-        tokio::time::sleep(super::LOOK_AGAIN).await;
+        assert!(Instant::now() < until, "the space stays taken");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -6,13 +6,15 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use proofline_cluster::TENANT;
+use proofline_kit::{in_checkout, prelude::*};
 use serde_json::Value;
 
-use super::{RelayFixture, TENANT};
+use super::RelayFixture;
 
 /// Calls tools one after the other; each notes in a file that it ran.
 fn gateway(relayed: &RelayFixture, ran: &Path, tools: &[&str]) -> Child {
-    let package = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/python");
+    let package = in_checkout("client/python");
     let places = std::env::join_paths([package.join("src"), package.join("examples")]).unwrap();
     let mut command = Command::new("python3");
     command.arg(package.join("tests/counting_tools.py")).arg(ran).args(tools);
@@ -23,20 +25,20 @@ fn gateway(relayed: &RelayFixture, ran: &Path, tools: &[&str]) -> Child {
 
 /// Returns the oldest call that waits for an answer.
 fn waiting(relayed: &RelayFixture) -> Option<String> {
-    let list = relayed.governed.done(&["approval", "list", "--tenant", TENANT]);
+    let list = relayed.world.json(&["approval", "list", "--tenant", TENANT]);
     Some(list["approvals"].as_array()?.first()?["intent_index"].as_str()?.to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_runs_what_is_allowed_once_and_what_is_approved_once() {
-    let relayed = RelayFixture::found("").await;
+    let relayed = RelayFixture::ruled(1, "").await;
     let ran = relayed.relay.config.with_file_name("ran");
     let process = gateway(&relayed, &ran, &["search", "drop", "refund", "refund"]);
-    let signer = relayed.governed.signer("rita");
+    let signer = relayed.world.signer("rita");
     for answer in ["grant", "deny"] {
         relayed.until("a refund waits", |it| waiting(it).is_some()).await;
         let intent = waiting(&relayed).unwrap();
-        relayed.governed.done(&["approval", answer, &intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+        relayed.world.json(&["approval", answer, &intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     }
     let output = process.wait_with_output().unwrap();
     assert!(output.status.success(), "the gateway ended with {}", output.status);
@@ -44,8 +46,8 @@ async fn a_gateway_runs_what_is_allowed_once_and_what_is_approved_once() {
     assert_eq!(said, "search: done\ndrop: Denied\nrefund: done\nrefund: Denied\n");
     assert_eq!(fs::read_to_string(&ran).unwrap(), "search\nrefund\n", "the tools' own count");
 
-    relayed.until("both have an outcome", |it| it.unresolved() == 0).await;
-    relayed.until("a checkpoint covers them", |it| outcomes(&it.session("run-1")) == 2).await;
+    relayed.until("both have an outcome", |it| it.world.unresolved() == 0).await;
+    relayed.until("a checkpoint covers them", |it| outcomes(&it.world.session("run-1")) == 2).await;
 }
 
 fn outcomes(session: &Value) -> usize {

@@ -1,15 +1,12 @@
 //! The program that coding agents start as their hook, beside a real cluster. The agents' JSON is as they document it.
 
-use std::{
-    fs,
-    io::Write as _,
-    process::{Command, Stdio},
-};
+use std::{fs, io::Write as _, process::Stdio};
 
-use proofline_cluster::Binaries;
+use proofline_cluster::TENANT;
+use proofline_kit::{prelude::*, program};
 use serde_json::{Value, json};
 
-use super::{RelayFixture, TENANT};
+use super::RelayFixture;
 
 /// How a hook ended, and what it said.
 struct Said {
@@ -19,7 +16,7 @@ struct Said {
 }
 
 fn hook(relayed: &RelayFixture, agent: &str, heard: &Value) -> Said {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
+    let mut command = program("proofline-relay");
     command.args(["hook", agent, "--relay", &format!("http://{}", relayed.relay.address), "--token-file"]).arg(&relayed.relay.token);
     command.env_remove("PROOFLINE_TOKEN").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().unwrap();
@@ -59,38 +56,38 @@ fn approval(said: &Said) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hook_asks_before_a_call_and_reports_after_it() {
-    let relayed = RelayFixture::found("").await;
+    let relayed = RelayFixture::ruled(1, "").await;
     for _ in 0..2 {
         let said = hook(&relayed, "codex", &codex("PreToolUse", "search", "call-1"));
         assert_eq!((said.code, said.answer), (Some(0), json!({})), "{}", said.error);
     }
-    assert_eq!(relayed.unresolved(), 1, "the same call is asked for once");
+    assert_eq!(relayed.world.unresolved(), 1, "the same call is asked for once");
     let said = hook(&relayed, "codex", &codex("PreToolUse", "drop", "call-2"));
     assert!(said.code == Some(0) && reason(&said.answer).contains("no-drop"), "{}", said.answer);
     let said = hook(&relayed, "codex", &codex("PostToolUse", "search", "call-1"));
     assert_eq!((said.code, said.answer), (Some(0), json!({})), "{}", said.error);
-    relayed.until("the outcome is in the log", |it| it.unresolved() == 0).await;
+    relayed.until("the outcome is in the log", |it| it.world.unresolved() == 0).await;
 
     // Gemini CLI gives a call no id: two equal ones are two.
     for expected in 1..=2 {
         assert_eq!(hook(&relayed, "gemini-cli", &gemini_cli("BeforeTool")).answer, json!({}));
-        assert_eq!(relayed.unresolved(), expected);
+        assert_eq!(relayed.world.unresolved(), expected);
     }
     for left in [1, 0] {
         assert_eq!(hook(&relayed, "gemini-cli", &gemini_cli("AfterTool")).code, Some(0));
-        relayed.until("one more outcome is in the log", |it| it.unresolved() == left).await;
+        relayed.until("one more outcome is in the log", |it| it.world.unresolved() == left).await;
     }
     assert_eq!(hook(&relayed, "gemini-cli", &gemini_cli("AfterTool")).code, Some(1), "no call runs");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
-    let relayed = RelayFixture::found("").await;
+    let relayed = RelayFixture::ruled(1, "").await;
     let attempt = |call: &str| hook(&relayed, "codex", &codex("PreToolUse", "refund", call));
     let asked = approval(&attempt("call-1"));
     assert_eq!(approval(&attempt("call-2")), asked, "who tries again is told of the same approval");
-    let signer = relayed.governed.signer("rita");
-    relayed.governed.done(&["approval", "grant", &asked, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+    let signer = relayed.world.signer("rita");
+    relayed.world.json(&["approval", "grant", &asked, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     for _ in 0..2 {
         let said = attempt("call-3");
         assert_eq!((said.code, said.answer), (Some(0), json!({})), "{}", said.error);
@@ -101,7 +98,7 @@ async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own() {
-    let relayed = RelayFixture::found("").await;
+    let relayed = RelayFixture::ruled(1, "").await;
     let token = std::fs::read_to_string(&relayed.relay.token).unwrap();
     let path = format!("/hooks/{}/claude-code", token.trim());
     let heard = |tool: &str| {
@@ -114,14 +111,14 @@ async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own(
     assert_eq!(relayed.call("POST", &path, &heard("search")).await, (200, json!({})));
     let (status, denied) = relayed.call("POST", &path, &heard("drop")).await;
     assert!(status == 200 && reason(&denied).contains("no-drop"), "{denied}");
-    let shown = |it: &RelayFixture| it.session("claude-1/a1").to_string();
+    let shown = |it: &RelayFixture| it.world.session("claude-1/a1").to_string();
     relayed.until("a checkpoint covers both", |it| shown(it).contains("\"toolu_drop\"")).await;
     assert!(shown(&relayed).contains("\"claude-1\""), "its parent is named: {}", shown(&relayed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_approval() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#)).unwrap();
     relayed.restart().await;
@@ -133,8 +130,8 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
         hook(&relayed, "claude-code", &heard)
     };
     let asked = approval(&asked_by_hook("toolu_1"));
-    let signer = relayed.governed.signer("rita");
-    relayed.governed.done(&["approval", "grant", &asked, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
+    let signer = relayed.world.signer("rita");
+    relayed.world.json(&["approval", "grant", &asked, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     assert_eq!(asked_by_hook("toolu_2").answer, json!({}));
     // What the proxy asks when the call comes by.
     let of_proxy =
@@ -156,19 +153,19 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
     let records = json!([{ "timeUnixNano": "1790000000000000000", "attributes": told }]);
     let document = json!({ "resourceLogs": [{ "resource": resource, "scopeLogs": [{ "logRecords": records }] }] });
     assert_eq!(relayed.call_as("POST", "/v1/logs", &document, "Content-Type: application/json\r\n").await, (200, json!({})));
-    let again = |it: &RelayFixture| it.session("claude-1").to_string().matches("same_call_as").count();
+    let again = |it: &RelayFixture| it.world.session("claude-1").to_string().matches("same_call_as").count();
     relayed.until("the proxy's report and that of telemetry name the hook's", |it| again(it) == 2).await;
-    let session = relayed.session("claude-1");
+    let session = relayed.world.session("claude-1");
     let decisions = session["entries"].as_array().unwrap().iter().map(|entry| &entry["core"]["decision"]);
     let verdicts: Vec<_> = decisions.filter(|it| !it["same_call_as"].is_null()).map(|it| it["verdict"].as_str().unwrap()).collect();
     assert!(verdicts.len() >= 2 && verdicts.iter().all(|it| *it == "allow"), "the approval holds for every report: {session}");
-    let watched = relayed.session("claude-1")["watched"]["by"].to_string();
+    let watched = relayed.world.session("claude-1")["watched"]["by"].to_string();
     assert!(watched.contains("\"you/hook\"") && watched.contains("\"you/mcp\""), "{watched}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_relay_a_call_is_blocked() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let unreadable = hook(&relayed, "codex", &json!({ "tool_name": "search" }));
     let denial = unreadable.answer.to_string();
     assert!(unreadable.code == Some(0) && denial.contains("\"deny\"") && denial.contains("hook_event_name"), "{denial}");

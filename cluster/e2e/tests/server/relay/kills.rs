@@ -8,9 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proofline_cluster::TENANT;
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, in_checkout, prelude::*};
 use serde_json::Value;
 
-use super::{RelayFixture, TENANT, WITHIN};
+use super::RelayFixture;
 
 const AGENTS: usize = 3;
 /// `PROOFLINE_KILLS_S` asks for more.
@@ -28,7 +30,7 @@ struct Agent {
 
 impl Agent {
     fn start(name: String, files: &Path, relayed: &(String, PathBuf)) -> Self {
-        let package = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../client/python");
+        let package = in_checkout("client/python");
         let mut command = Command::new("python3");
         command.arg(package.join("tests/restarting_agent.py")).arg(&name).arg(files);
         command.env("PYTHONPATH", package.join("src")).env("PYTHONDONTWRITEBYTECODE", "1");
@@ -58,7 +60,7 @@ impl Drop for Agent {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_lose_nothing_and_let_nothing_through() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(3, "").await;
     let files = tempfile::tempdir().unwrap();
     let address = (format!("http://{}", relayed.relay.address), relayed.relay.token.clone());
     let mut agents: Vec<Agent> = (0..AGENTS).map(|number| Agent::start(format!("agent-{number}"), files.path(), &address)).collect();
@@ -68,7 +70,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
     for (turn, pause) in PAUSES_MS.iter().cycle().enumerate() {
         // A slow machine gets more time, until enough has happened to judge.
         let count = |kind| agents.iter().map(|agent| agent.lines(kind).len()).min().unwrap();
-        if Instant::now() >= until && (count("answered") > 3 && count("ran") > 1 || Instant::now() >= until + 2 * WITHIN) {
+        if Instant::now() >= until && (count("answered") > 3 && count("ran") > 1 || Instant::now() >= until + 2 * TIMEOUT) {
             break;
         }
         // The time between two kills is what is tried here.
@@ -78,32 +80,32 @@ async fn kills_lose_nothing_and_let_nothing_through() {
             1 | 3 => agents[turn % AGENTS].kill_and_start(),
             _ => {
                 let place = turn / 5 % 3;
-                relayed.governed.world.cluster.kill(place).unwrap();
+                relayed.world.cluster.kill(place).unwrap();
                 tokio::time::sleep(Duration::from_millis(*pause)).await;
-                relayed.governed.world.cluster.start(place).unwrap();
+                relayed.world.cluster.start(place).unwrap();
             }
         }
         kills += 1;
     }
     fs::write(files.path().join("stop"), "").unwrap();
-    let ended = Instant::now() + WITHIN;
+    let ended = Instant::now() + TIMEOUT;
     for agent in &mut agents {
         let status = loop {
             if let Some(status) = agent.process.try_wait().unwrap() {
                 break status;
             }
             assert!(Instant::now() < ended, "an agent hangs");
-            tokio::time::sleep(super::LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         assert!(status.success(), "an agent ended by itself: {status}");
     }
-    let ended = Instant::now() + 2 * WITHIN;
-    while relayed.unresolved() > 0 {
+    let ended = Instant::now() + 2 * TIMEOUT;
+    while relayed.world.unresolved() > 0 {
         let log = fs::read_to_string(relayed.relay.config.with_extension("log")).unwrap_or_default();
-        let left = relayed.governed.done(&["unresolved", "--tenant", TENANT]);
+        let left = relayed.world.json(&["unresolved", "--tenant", TENANT]);
         if Instant::now() > ended {
             let intent = &left["intents"][0];
-            let shown = relayed.session(intent["session_id"].as_str().unwrap());
+            let shown = relayed.world.session(intent["session_id"].as_str().unwrap());
             let entries = shown["entries"].as_array().unwrap();
             let of = |entry: &&Value| entry["core"]["event"]["event"]["event_id"] == intent["event_id"];
             let id = &entries.iter().find(of).unwrap()["core"]["event"]["event"]["correlation"]["request_id"];
@@ -112,7 +114,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
             }
         }
         assert!(Instant::now() < ended, "outcomes are missing: {left}\n{}", log.lines().rev().take(40).collect::<Vec<_>>().join("\n"));
-        tokio::time::sleep(super::LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     let (mut answered, mut ran) = (0, 0);
@@ -144,7 +146,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
 /// Returns the verdicts in a session's entries by caller id. Requests whose response was lost are skipped: they have the outcome CANCELLED,
 /// and were retried.
 fn logged(relayed: &RelayFixture, session: &str) -> BTreeMap<String, Vec<String>> {
-    let shown = relayed.session(session);
+    let shown = relayed.world.session(session);
     let mut logged = BTreeMap::<String, Vec<String>>::new();
     let entries = shown["entries"].as_array().map(Vec::as_slice).unwrap_or_default();
     let outcomes = entries.iter().map(|entry| &entry["core"]["event"]["event"]["action_outcome"]);

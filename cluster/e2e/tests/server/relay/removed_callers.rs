@@ -1,33 +1,26 @@
 //! Access that was removed ends whatever else is wrong with the configuration, and a token reaches only its own server.
 
-use std::{
-    convert::Infallible,
-    fs,
-    io::ErrorKind,
-    os::unix::fs::PermissionsExt as _,
-    process::{Command, Stdio},
-    time::Instant,
-};
+use std::{convert::Infallible, fs, io::ErrorKind, os::unix::fs::PermissionsExt as _, process::Stdio, time::Instant};
 
 use axum::{Router, body::Body, routing::get};
 use futures::{StreamExt as _, stream};
-use proofline_cluster::Binaries;
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, program};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
-use super::{LOOK_AGAIN, RelayFixture, Running, WITHIN};
+use super::{RelayFixture, Running};
 
 const TOKEN: &str = "leaver-0123456789abcdef";
 const LEAVER: &str = "\n[[caller]]\nname = 'leaver'\ntenant = 'acme'\ntoken_file = 'leaver.token'\nagents = ['a']\nsubjects = ['s']\n";
 
 async fn until_leaver_gets(relayed: &RelayFixture, status: u16, case: &str) {
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + TIMEOUT;
     while relayed.call_as("GET", "/mcp", &Value::Null, &format!("Authorization: Bearer {TOKEN}\r\n")).await.0 != status {
         assert!(Instant::now() < until, "{case}: no {status}");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -42,7 +35,7 @@ async fn open_stream(relayed: &RelayFixture, path: &str) -> TcpStream {
     stream.write_all(request.as_bytes()).await.unwrap();
 
     let mut status = [0; 12];
-    tokio::time::timeout(WITHIN, stream.read_exact(&mut status)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_exact(&mut status)).await.unwrap().unwrap();
     assert_eq!(&status, b"HTTP/1.1 200", "{path}");
     stream
 }
@@ -57,14 +50,14 @@ async fn endless_server() -> String {
 }
 
 async fn start_behind(relayed: &mut RelayFixture, web_proxy: &std::net::TcpListener) {
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-relay"));
+    let mut command = program("proofline-relay");
     command.args(["run", "--config"]).arg(&relayed.relay.config).stderr(Stdio::null());
     command.env_clear().env("http_proxy", format!("http://{}", web_proxy.local_addr().unwrap()));
     relayed.process = Running(command.spawn().unwrap());
 
     while TcpStream::connect(relayed.relay.address).await.is_err() {
         assert_eq!(relayed.process.0.try_wait().unwrap(), None, "the relay has ended");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -111,7 +104,7 @@ async fn removed_access_ends_whatever_else_is_wrong() {
         until_warning(&relayed, warning).await;
         assert_eq!(relayed.call("GET", "/mcp", &Value::Null).await.0, 200, "the other caller stays: {warning}");
         for mut stream in streams {
-            tokio::time::timeout(WITHIN, stream.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
         }
     }
 

@@ -1,18 +1,19 @@
-//! Calls that were denied or held: a report that one ran is recorded, and no approval lets one run that it does not bind.
+//! A report that a denied or held call ran is recorded once, whatever crashes.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use proofline_cluster::{Binaries, TENANT};
+use proofline_cluster::TENANT;
+use proofline_kit::{inputs::RULES, prelude::*, program};
 use proofline_proto::v1::OutcomeStatus;
 use serde_json::{Value, json};
 
-use super::{RULES, RelayFixture};
+use super::RelayFixture;
 
 /// One node with the usual rules, and those for coding agents.
 async fn ruled() -> RelayFixture {
-    let rules = tempfile::Builder::new().suffix(".cedar").tempfile().unwrap();
-    fs::write(rules.path(), RULES).unwrap();
-    RelayFixture::with_rules(&["coding-agents", rules.path().to_str().unwrap()], "tools = [\"claude-code\"]").await
+    let relayed = RelayFixture::with_one_node("tools = [\"claude-code\"]").await;
+    relayed.world.activate(&["coding-agents", &relayed.world.write("rules.cedar", RULES)]);
+    relayed
 }
 
 async fn ask(relayed: &RelayFixture, id: &str, session: &str, tool: &str) -> Value {
@@ -29,7 +30,7 @@ fn event(relayed: &RelayFixture, arguments: &[&str]) -> Value {
     let config: toml::Table = fs::read_to_string(&relayed.relay.config).unwrap().parse().unwrap();
     let profile = relayed.relay.config.with_file_name(config["tenant"][0]["profile"].as_str().unwrap());
 
-    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline"));
+    let mut command = program("proofline");
     command.arg("--profile").arg(profile).args(["--output", "json", "event"]).args(arguments);
     let output = command.arg("--journals").arg(relayed.relay.config.with_file_name("cli")).output().unwrap();
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
@@ -41,7 +42,7 @@ async fn a_stopped_call_that_ran_is_recorded_once() {
     assert_eq!(ask(&relayed, "held", "run-1", "refund").await["verdict"], "require_approval");
     assert_eq!(ask(&relayed, "sign-in", "run-1", "pay_all").await["verdict"], "step_up");
     assert_eq!(ask(&relayed, "denied", "run-1", "drop").await["verdict"], "deny");
-    relayed.sign("rita", &["contain", "suspend", "run-1", "--reason", "a test"]);
+    relayed.world.sign("rita", &["contain", "suspend", "run-1", "--reason", "a test"]);
     let contained = ask(&relayed, "contained", "run-1", "upload").await;
     relayed.restart().await;
 
@@ -86,39 +87,7 @@ async fn a_stopped_call_that_ran_is_recorded_once() {
     expected.extend([(OutcomeStatus::Failed, 0), (OutcomeStatus::Failed, 0), (OutcomeStatus::Succeeded, 0)]);
     assert_eq!(outcomes, expected);
 
-    let effect = relayed.governed.done(&["contain", "effect", contained["contained"].as_str().unwrap(), "--tenant", TENANT]);
+    let effect = relayed.world.json(&["contain", "effect", contained["contained"].as_str().unwrap(), "--tenant", TENANT]);
     let tools: Vec<_> = effect["carried_out"].as_array().unwrap().iter().map(|action| action["tool"].as_str().unwrap()).collect();
     assert_eq!(tools, ["refund", "pay_all", "drop", "upload", "export"], "{effect}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_approval_binds_the_digest_and_never_covers_incomplete_arguments() {
-    let relayed = ruled().await;
-    let run = async |tool: &str, members: Value| {
-        let mut request = json!({ "session": "run-1", "tool": tool, "arguments": { "command": "npm publish" }, "cwd": "/shop" });
-        request.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
-        relayed.run(request, &Value::Null).await
-    };
-    let grant = |held: &Value| relayed.sign("rita", &["approval", "grant", held["index"].as_str().unwrap(), "--reason", "a test"]);
-    let incomplete = || json!({ "arguments_incomplete": true });
-
-    let unapprovable = run("refund", incomplete()).await;
-    assert_eq!((&unapprovable["verdict"], &unapprovable["wait"]), (&"require_approval".into(), &Value::Null));
-    assert_eq!(relayed.governed.done(&["approval", "list", "--tenant", TENANT])["approvals"], json!([]), "nobody is asked");
-    assert_eq!(run("search", incomplete()).await["go"], true);
-
-    grant(&run("refund", json!({ "id": "first", "arguments_digest": "10" })).await);
-    assert_eq!(run("refund", json!({ "id": "first", "arguments_digest": "99000" })).await["error"], "id_reused");
-    for other in [json!({ "arguments_digest": "99000" }), json!({}), json!({ "arguments_digest": "10", "arguments_incomplete": true })] {
-        assert_eq!(run("refund", other).await["verdict"], "require_approval");
-    }
-    assert_eq!(run("refund", json!({ "arguments_digest": "10" })).await["go"], true, "the approval is not used up");
-
-    // The approval of a first publication covers later ones.
-    grant(&run("Bash", json!({})).await);
-    for _ in 0..2 {
-        assert_eq!(run("Bash", json!({})).await["go"], true);
-    }
-    let uncovered = run("Bash", incomplete()).await;
-    assert_eq!((&uncovered["verdict"], &uncovered["why"][0]["rule"]), (&"require_approval".into(), &"code-ask-first".into()));
 }

@@ -1,13 +1,16 @@
 //! The relay takes OpenTelemetry as exporters send it, and records each call under the agent that made it.
 
-use proofline_kit::inputs::{TRACE, span};
+use proofline_kit::{
+    inputs::{TRACE, span},
+    prelude::*,
+};
 use serde_json::json;
 
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
-    let mut relayed = RelayFixture::found("").await;
+    let mut relayed = RelayFixture::ruled(1, "").await;
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("user.id", "dana@acme.example")];
     assert_eq!(relayed.export(&[span(2, 1, &call)]).await, (200, json!({})));
     relayed.restart().await;
@@ -16,8 +19,8 @@ async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
     assert_eq!(relayed.export(&[span(1, 0, &run)]).await.0, 200);
 
     let session = format!("{TRACE}/payer");
-    relayed.until("the run is in the log", |it| it.session(&session).to_string().contains("run_ended")).await;
-    let shown = relayed.session(&session).to_string();
+    relayed.until("the run is in the log", |it| it.world.session(&session).to_string().contains("run_ended")).await;
+    let shown = relayed.world.session(&session).to_string();
     assert_eq!(shown.matches("\"action_intent\":{").count(), 1, "{shown}");
     assert!(shown.contains("\"subject\":\"you\"") && !shown.contains("acme.example"), "the configuration says who it is for: {shown}");
 

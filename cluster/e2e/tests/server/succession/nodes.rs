@@ -4,61 +4,31 @@ use std::{fs, sync::Arc};
 
 use ed25519_dalek::SigningKey;
 use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    REGISTRARS, World, channel, expect,
+    inputs::event,
+    payloads::{Given, commit, destroyed_everywhere, get, holds, put},
+    prelude::*,
+    status::reason,
+};
 use proofline_proto::v1::{self, command::Action, logs_client::LogsClient};
 use proofline_verifier::{KeyName, SignatureType, VerifierKey};
 use proofline_witness::Witness;
 use tokio::net::TcpListener;
 
-use super::{REGISTRARS, end_log, typed};
-use crate::{
-    archive::expect,
-    forgetting::{Given, commit, destroyed_everywhere, get, holds, put, reason},
-    world::{World, event, repeat_through},
-};
-
-/// Waits until a node has logged these words.
-async fn logged(world: &World, place: usize, words: &str) {
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(90);
-    while !fs::read_to_string(world.cluster.log(world.node(place))).unwrap().contains(words) {
-        assert!(std::time::Instant::now() < until, "node {place} did not log {words:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-}
-
-#[tokio::test]
-async fn a_program_that_knows_no_successors_gets_its_receipts_and_is_told_what_to_do() {
-    let world = World::found(1, Tls::Mutual).await;
-    let mut gateway = world.collector("gateway").await;
-    let accepted = gateway.sign(vec![event("s")]);
-    let index = repeat_through(&world, "gateway", accepted.clone(), &[0]).await;
-    let successor = end_log(&world);
-
-    assert_eq!(repeat_through(&world, "gateway", accepted, &[0]).await, index);
-    let refusals = [
-        world.ingest(0, "gateway").append(gateway.sign(vec![event("s")])).await.unwrap_err(),
-        world.audit(0, "auditor").get_checkpoint(v1::GetCheckpointRequest::default()).await.unwrap_err(),
-        world.command(&["alice"], Action::RevokeCollector(v1::RevokeCollector::default())).await.unwrap_err(),
-    ];
-    for refusal in refusals {
-        assert_eq!(reason(&refusal), "LOG_ENDED");
-        assert!(refusal.message().contains(&successor) && refusal.message().contains("Upgrade this program"), "{refusal}");
-    }
-    expect(&typed(&world, "admin", "membership remove 1"), 1, "keeps log 0");
-}
-
 #[tokio::test]
 async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
-    let mut world = World::found(3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let early = commit(&world, &mut gateway, b"uploaded before the end", &[0, 1, 2]).await;
     let late = commit(&world, &mut gateway, b"uploaded after it", &[0, 1, 2]).await;
     put(&world, 0, &early).await.unwrap();
     for _ in 0..proofline_ledger::limits::RECENT_ENTRIES_INHERITED / 1_000 {
-        repeat_through(&world, "gateway", gateway.sign(vec![event("s"); 1_000]), &[0, 1, 2]).await;
+        world.repeat_through("gateway", gateway.sign(vec![event("s"); 1_000]), &[0, 1, 2]).await;
     }
-    end_log(&world);
+    world.end_log();
     for place in 0..3 {
-        logged(&world, place, "are swept from the state").await;
+        world.logged(place, "are swept from the state").await;
     }
     put(&world, 1, &late).await.unwrap();
     for place in 0..3 {
@@ -77,18 +47,17 @@ async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
         assert_eq!(get(&world, 2, given).await.unwrap().content, given.content);
     }
 
-    let erased =
-        typed(&world, "admin", &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS} --output json"));
+    let erased = world.typed("admin", &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS} --output json"));
     expect(&erased, 0, "");
     let request = v1::GetErasureRequest { tenant_id: TENANT.to_owned(), subject: "u-1".to_owned(), ..Default::default() };
     assert_eq!(reason(&get(&world, 0, &early).await.unwrap_err()), "PAYLOAD_ERASED");
-    let by = crate::forgetting::payloads(&world, 0, "auditor").get_erasure(request).await.unwrap().into_inner().erased_by;
+    let by = world.payloads(0, "auditor").get_erasure(request).await.unwrap().into_inner().erased_by;
     assert!(destroyed_everywhere(&world, by).await.nodes.iter().all(|node| node.keys == 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_ends_only_when_its_witness_knows_the_new_key() {
-    let mut world = World::found(1, Tls::Off).await;
+    let mut world = World::start(1, Tls::Off).await;
     let (key, name, root) = (SigningKey::from_bytes(&[2; 32]), "witness.example/w1", world.plan().root.clone());
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap().into_std().unwrap();
     let serve = |policy: &str, data: &str| {
@@ -103,27 +72,27 @@ async fn a_log_ends_only_when_its_witness_knows_the_new_key() {
     world.plan().configure(world.node(0), &line).unwrap();
     world.cluster.start_all().await.unwrap();
 
-    let mut logs = LogsClient::new(crate::world::channel(world.plan(), world.node(0), None));
+    let mut logs = LogsClient::new(channel(world.plan(), world.node(0), None));
     let prepared = logs.prepare_successor(v1::PrepareSuccessorRequest::default()).await.unwrap().into_inner();
     let v1::PrepareSuccessorResponse { successor_origin, log_public_key, .. } = prepared;
     let log = VerifierKey::new(KeyName::parse(&successor_origin).unwrap(), SignatureType::Ed25519, &log_public_key).unwrap();
     let end = format!("log end --log-key {} --reason due {REGISTRARS}", hex::encode(&log_public_key));
     let order = Action::EndLog(v1::EndLog { successor_origin, log_public_key, reason: "due".to_owned(), loss: None });
     let request = v1::SubmitCommandRequest { command: Some(world.signed(&["alice", "bob"], order)) };
-    let mut control = v1::control_client::ControlClient::new(crate::world::channel(world.plan(), world.node(0), None));
+    let mut control = v1::control_client::ControlClient::new(channel(world.plan(), world.node(0), None));
     let refusal = control.submit_command(request).await.unwrap_err();
     assert!(reason(&refusal) == "SUCCESSOR_NOT_READY" && refusal.message().contains(name), "{refusal}");
 
     ignorant.abort();
     drop(ignorant.await);
     serve(&format!("log {log}\n{policy}"), "second");
-    expect(&typed(&world, "admin", &end), 0, "");
+    expect(&world.typed("admin", &end), 0, "");
     let ended = logs.list_logs(v1::ListLogsRequest {}).await.unwrap().into_inner().logs.remove(0).end.unwrap();
     assert!(String::from_utf8_lossy(&ended.checkpoint).contains(name));
 
     // A recovery asks the witness by itself.
     world.cluster.stop_all().await.unwrap();
-    let planned = super::loss::recover(&world, "plan --config node-1.toml --insecure-loopback --reason drill --out plan");
+    let planned = world.recover("plan --config node-1.toml --insecure-loopback --reason drill --out plan");
     expect(&planned, 0, "witness witness.example/w1: ");
     assert!(!String::from_utf8_lossy(&planned.stdout).contains("NOT COMPARED"), "{planned:?}");
 }

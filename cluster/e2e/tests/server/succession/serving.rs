@@ -1,17 +1,12 @@
 //! An ended log on a server of its own.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{fs, process::Stdio};
 
 use proofline_cluster::{Binaries, TENANT, Tls};
+use proofline_kit::{POLL_INTERVAL, REGISTRARS, TIMEOUT, World, expect, prelude::*};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     process::{Child, Command},
-};
-
-use super::{REGISTRARS, end_log, typed};
-use crate::{
-    archive::expect,
-    world::{World, append_through},
 };
 
 /// Starts a server, and returns it with its address. Returns its last line if it ends instead.
@@ -27,7 +22,7 @@ async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String),
     let mut server = command.spawn().unwrap();
     let (mut lines, mut last) = (BufReader::new(server.stderr.as_mut().unwrap()).lines(), String::new());
     while !last.contains("clients=") {
-        last = tokio::time::timeout(Duration::from_secs(60), lines.next_line()).await.unwrap().unwrap().ok_or(last)?;
+        last = tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().ok_or(last)?;
     }
     Ok((server, last.split_once("clients=").unwrap().1.to_owned()))
 }
@@ -44,18 +39,18 @@ async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
 
 /// A ledger with a session in log 0, and with two further logs. Both ended logs have moved to `cold`.
 async fn with_moved_logs() -> World {
-    let world = World::committing_every(200, 1, Tls::Mutual).await;
+    let world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0]).await;
+    world.append_through(&mut gateway, &[0]).await;
     for (identity, tenant) in [("shelf", "*"), ("tenant", TENANT)] {
         world.plan().add_client(identity).unwrap();
         world.grant(identity, proofline_proto::v1::Role::Auditor, tenant).await;
     }
-    end_log(&world);
-    end_log(&world);
-    expect(&typed(&world, "auditor", "archive archive"), 0, "");
-    expect(&typed(&world, "auditor", "backup backup"), 0, "");
-    expect(&typed(&world, "auditor", "node policy --out all.policy"), 0, "");
+    world.end_log();
+    world.end_log();
+    expect(&world.typed("auditor", "archive archive"), 0, "");
+    expect(&world.typed("auditor", "backup backup"), 0, "");
+    expect(&world.typed("auditor", "node policy --out all.policy"), 0, "");
     fs::rename(world.plan().root.join("node-1/logs"), world.plan().root.join("cold")).unwrap();
     world
 }
@@ -69,18 +64,18 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
     let _servers = [serve(&world, 0, "directory = 'cold/0'").await.unwrap(), serve(&world, 1, "directory = 'cold/1'").await.unwrap()];
 
     let export = format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
-    expect(&typed(&world, "tenant", &export), 0, "");
-    expect(&typed(&world, "tenant", "verify s.zip --policy all.policy"), 0, "VERIFIED");
+    expect(&world.typed("tenant", &export), 0, "");
+    expect(&world.typed("tenant", "verify s.zip --policy all.policy"), 0, "VERIFIED");
     expect(
-        &typed(&world, "auditor", "tail --from 0 --once --output json"),
+        &world.typed("auditor", "tail --from 0 --once --output json"),
         0,
         &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")),
     );
 
-    expect(&typed(&world, "tenant", "entry 0"), 0, "");
+    expect(&world.typed("tenant", "entry 0"), 0, "");
     let revoke = format!("role revoke {} auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));
-    expect(&typed(&world, "admin", &revoke), 0, "");
-    expect(&typed(&world, "tenant", "entry 0"), 6, "AUDITOR");
+    expect(&world.typed("admin", &revoke), 0, "");
+    expect(&world.typed("tenant", "entry 0"), 6, "AUDITOR");
 }
 
 #[tokio::test]
@@ -88,24 +83,24 @@ async fn evidence_from_tiles_says_that_signatures_are_missing() {
     let world = with_moved_logs().await;
     let from_tiles = async |log| serve(&world, log, &format!("directory = 'rebuilt/{log}'\narchive = 'archive'")).await.unwrap();
     let _servers = [from_tiles(0).await, from_tiles(1).await];
-    typed(&world, "tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"));
-    expect(&typed(&world, "tenant", "verify s.zip --policy all.policy"), 0, "signatures");
+    world.typed("tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"));
+    expect(&world.typed("tenant", "verify s.zip --policy all.policy"), 0, "signatures");
 }
 
 #[tokio::test]
 async fn readers_find_a_server_that_runs_from_a_backup_and_get_the_signatures() {
     let world = with_moved_logs().await;
-    expect(&typed(&world, "auditor", "cluster status"), 0, "log 0: NO COPY responds");
+    expect(&world.typed("auditor", "cluster status"), 0, "log 0: NO COPY responds");
     let from_backup = async |log| start(&world, log, &format!("directory = 'rebuilt/{log}'\nbackup = 'backup'")).await.unwrap();
     let servers = [from_backup(0).await, from_backup(1).await];
     let is_listed = || {
-        let status = String::from_utf8(typed(&world, "auditor", "cluster status").stdout).unwrap();
+        let status = String::from_utf8(world.typed("auditor", "cluster status").stdout).unwrap();
         servers.iter().all(|(_, address)| status.contains(&format!("ONE COPY, on {address}")))
     };
-    assert!(std::iter::repeat_with(|| std::thread::sleep(Duration::from_millis(200))).take(100).any(|()| is_listed()));
-    expect(&typed(&world, "tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip")), 0, "");
-    let verified = typed(&world, "tenant", "verify s.zip --policy all.policy --output json");
+    assert!(std::iter::repeat_with(|| std::thread::sleep(POLL_INTERVAL)).take(100).any(|()| is_listed()));
+    expect(&world.typed("tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip")), 0, "");
+    let verified = world.typed("tenant", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
-    expect(&typed(&world, "auditor", "backup second-backup"), 0, "verified");
+    expect(&world.typed("auditor", "backup second-backup"), 0, "verified");
 }

@@ -1,9 +1,14 @@
 //! Operators and collectors over the end of a log. `proofline-jepsen succession` does the same under load and faults.
 
-use std::{fs, path::Path, process::Stdio, time::Duration};
+use std::{fs, path::Path, process::Stdio};
 
 use proofline_client::{AppendError, AppendReport};
 use proofline_cluster::{Binaries, ORIGIN, Plan, PlannedNode, Tls};
+use proofline_kit::{
+    Kit, REGISTRARS, TIMEOUT, World, expect,
+    prelude::*,
+    succession::{collector, events, signer},
+};
 use proofline_proto::{logs, v1};
 use serde_json::Value;
 use tokio::{
@@ -11,17 +16,14 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{REGISTRARS, client, collector, end_log, events, signer, typed};
-use crate::{archive::expect, world::World};
-
 #[tokio::test(flavor = "multi_thread")]
 async fn two_registrars_end_a_log_one_after_the_other() {
-    let world = World::found(3, Tls::Mutual).await;
-    let (admin, alice) = (|line: &str| typed(&world, "admin", line), "--signer alice=keys/alice.key.pem");
+    let world = World::start(3, Tls::Mutual).await;
+    let (admin, alice) = (|line: &str| world.typed("admin", line), "--signer alice=keys/alice.key.pem");
     let grant = format!("role grant spiffe://a.example/b auditor --tenant acme {alice}");
     expect(&admin(&format!("{grant} --sign-to early.command")), 0, "");
     expect(&admin(&format!("log end --reason year {alice}")), 2, "two registrars");
-    expect(&typed(&world, "auditor", "log prepare"), 6, "");
+    expect(&world.typed("auditor", "log prepare"), 6, "");
     let prepared: Value = serde_json::from_slice(&admin("log prepare --output json").stdout).unwrap();
     let end = format!("log end --reason year --log-key {}", prepared["log_key"].as_str().unwrap());
     expect(&admin(&format!("{end} {alice} --sign-to end.command")), 0, prepared["origin"].as_str().unwrap());
@@ -42,40 +44,15 @@ async fn two_registrars_end_a_log_one_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
-    let mut world = World::found(1, Tls::Mutual).await;
-    let signer = signer(&world, "gateway").await;
-    let mut gateway = collector(&world, &signer);
-    gateway.enqueue([events("s", 1), events("s", 2)].concat()).await.unwrap();
-    let asking = client(&world, "gateway");
-    let head = async || {
-        let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
-        asking.ingest_api().get_collector_head(request).await.unwrap().into_inner().last.unwrap_or_default()
-    };
-    tokio::time::timeout(Duration::from_secs(30), async { while head().await.sequence == 0 {} }).await.unwrap();
-    end_log(&world);
-    gateway.enqueue(events("s", 3)).await.unwrap();
-    assert_eq!(gateway.waiting(), 2, "one that the old log took, and one that it did not");
-    drop(gateway);
-    world.cluster.stop_all().await.unwrap();
-    fs::rename(world.plan().root.join("node-1/logs/0"), world.plan().root.join("cold")).unwrap();
-    world.cluster.start_all().await.unwrap();
-    expect(&typed(&world, "admin", "log list"), 0, "NOBODY");
-
-    let done = collector(&world, &signer).append((1..=3).flat_map(|source| events("s", source)).collect()).await.unwrap();
-    let sent: Vec<_> = done.earlier.iter().chain(&done.receipts).map(|it| (logs::log_of(it.first_index), it.events.len())).collect();
-    assert_eq!((done.known, sent), (3, vec![(1, 1)]));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_collector_comes_back_from_a_successor_that_one_node_invented() {
     // Another ledger of the same name plays the node that lies.
-    let (world, liar) = (World::found(2, Tls::Off).await, World::found(1, Tls::Off).await);
+    let (world, liar) = (World::start(2, Tls::Off).await, Kit::without_tls());
     let signer = signer(&world, "gateway").await;
     let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
-    let head = client(&world, "gateway").ingest_api().get_collector_head(request).await.unwrap().into_inner();
+    let head = world.client("gateway").ingest_api().get_collector_head(request).await.unwrap().into_inner();
     liar.command(&["alice"], v1::command::Action::RegisterCollector(head.registration.unwrap())).await.unwrap();
-    end_log(&liar);
+    liar.end_log();
+    let _publishing = liar.keep_publishing();
     let reach = |nodes: &[&PlannedNode]| {
         let endpoints: Vec<_> = nodes.iter().map(|node| format!("http://{}", node.client)).collect();
         fs::write(world.plan().profile("gateway"), format!("origin = {ORIGIN:?}\nendpoints = {endpoints:?}\npolicy = '../policy.txt'\n"))
@@ -152,7 +129,7 @@ impl Site<'_> {
         let mut admit = self.command(&format!("proofline access admit {name}.request --roots roots {BOTH}"));
         let mut admit = admit.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let (mut lines, mut said) = (BufReader::new(admit.stderr.take().unwrap()).lines(), String::new());
-        while let Some(line) = tokio::time::timeout(Duration::from_secs(90), lines.next_line()).await.expect(&said).unwrap() {
+        while let Some(line) = tokio::time::timeout(TIMEOUT, lines.next_line()).await.expect(&said).unwrap() {
             if line.contains("is admitted") {
                 self.take_answer(name).await;
                 nodes.push(self.start(name));

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use proofline_kit::prelude::*;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

@@ -1,6 +1,9 @@
 //! What the log gets of a command's operands, what an approval of it covers, and the hooks that are no tool calls.
 
-use proofline_kit::inputs::{TRACE, span};
+use proofline_kit::{
+    inputs::{TRACE, span},
+    prelude::*,
+};
 use serde_json::{Value, json};
 
 use super::RelayFixture;

@@ -9,7 +9,10 @@ use std::{fs, path::Path};
 
 use proofline_client::PayloadRead;
 use proofline_cluster::{RelaySettings, TENANT};
-use proofline_kit::inputs::{TRACE, recording, span};
+use proofline_kit::{
+    inputs::{TRACE, recording, span},
+    prelude::*,
+};
 use proofline_proto::{
     content::{ContentKind, cut_from},
     v1::{self, event::Body},

@@ -3,6 +3,7 @@
 use std::fs;
 
 use proofline_cluster::TENANT;
+use proofline_kit::prelude::*;
 use serde_json::{Value, json};
 
 use super::{RelayFixture, provenance::office};

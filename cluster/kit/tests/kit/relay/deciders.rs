@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use proofline_cluster::{Binaries, TENANT};
+use proofline_kit::prelude::*;
 use serde_json::{Value, json};
 
 use super::{RelayFixture, provenance::office};

@@ -4,6 +4,7 @@ use proofline_cluster::RelaySettings;
 use proofline_kit::{
     Kit,
     inputs::{model_call, model_calls, span},
+    prelude::*,
 };
 use proofline_proto::v1;
 use serde_json::json;

@@ -1,6 +1,7 @@
 //! Mistakes in rules and names are reported early, and input is read as people and agents bring it.
 
 use proofline_cluster::TENANT;
+use proofline_kit::prelude::*;
 use serde_json::{Value, json};
 
 use super::RelayFixture;

@@ -1,5 +1,6 @@
 //! Of the texts that arrive through the prompt hook, only a person's vouch for a target.
 
+use proofline_kit::prelude::*;
 use serde_json::{Value, json};
 
 use super::{

@@ -1,7 +1,7 @@
 //! Where targets came from, what the relay remembers for that, and what an approver sees.
 
 use proofline_cluster::TENANT;
-use proofline_kit::{eventually, inputs::recording};
+use proofline_kit::{eventually, inputs::recording, prelude::*};
 use serde_json::{Value, json};
 
 use super::RelayFixture;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use proofline_kit::inputs::span;
+use proofline_kit::{inputs::span, prelude::*};
 use serde_json::json;
 
 use super::RelayFixture;

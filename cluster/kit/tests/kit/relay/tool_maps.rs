@@ -1,7 +1,7 @@
 //! Tool maps that are activated in the log reach a running relay.
 
 use proofline_cluster::TENANT;
-use proofline_kit::{eventually, inputs::RULES};
+use proofline_kit::{eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1::event::Body;
 use serde_json::{Value, json};
 

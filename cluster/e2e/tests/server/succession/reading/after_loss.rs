@@ -3,14 +3,16 @@
 use std::fs;
 
 use proofline_cluster::Tls;
+use proofline_kit::{
+    REGISTRARS, World, expect,
+    prelude::*,
+    succession::{audit, file},
+};
 use proofline_proto::logs::note_size;
 
-use super::{DONE, FAILED, UNDECIDED, audit, file};
-use crate::{
-    archive::expect,
-    succession::{REGISTRARS, end_log, loss::recover, typed},
-    world::{World, append_through},
-};
+use super::{DONE, UNDECIDED};
+
+const FAILED: i32 = 1;
 
 const UNREACHABLE: i32 = 5;
 
@@ -18,27 +20,27 @@ const UNREACHABLE: i32 = 5;
 async fn continue_from(world: &mut World, place: usize, known: &str) {
     world.cluster.stop_all().await.unwrap();
     let config = format!("--config node-{}.toml", place + 1);
-    expect(&recover(world, &format!("plan {config} --reason fire --out plan{known}")), DONE, "");
-    expect(&typed(world, "admin", &format!("log sign plan/order --yes {REGISTRARS}")), DONE, "");
+    expect(&world.recover(&format!("plan {config} --reason fire --out plan{known}")), DONE, "");
+    expect(&world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")), DONE, "");
     let survivor = world.node(place).clone();
     world.cluster.plan.new_peer_root(&survivor).unwrap();
-    expect(&recover(world, &format!("begin {config} --plan plan")), DONE, "");
+    expect(&world.recover(&format!("begin {config} --plan plan")), DONE, "");
     world.cluster.start_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
-    let mut world = World::committing_every(100, 3, Tls::Mutual).await;
+    let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+    world.append_through(&mut gateway, &[0, 1, 2]).await;
     audit(&world, "checkpoint --held away.json --out oldest.checkpoint", DONE, "");
-    world.published(2, append_through(&world, &mut gateway, &[0, 1, 2]).await + 1).await;
+    world.published(2, world.append_through(&mut gateway, &[0, 1, 2]).await + 1).await;
     world.cluster.kill(2).unwrap();
-    let lost = append_through(&world, &mut gateway, &[0, 1]).await;
+    let lost = world.append_through(&mut gateway, &[0, 1]).await;
     audit(&world, &format!("prove --index {lost} --out lost.tlog-proof"), DONE, "");
     audit(&world, "archive tiles", DONE, "");
     // One reader sees more than the operators will find.
-    audit(&world, &format!("entry {} --held ahead.json", append_through(&world, &mut gateway, &[0, 1]).await), DONE, "");
+    audit(&world, &format!("entry {} --held ahead.json", world.append_through(&mut gateway, &[0, 1]).await), DONE, "");
     audit(&world, "checkpoint --held ahead.json --out ahead.checkpoint", DONE, "");
     let [known, ahead] =
         ["tiles/checkpoint", "ahead.checkpoint"].map(|it| format!("to {} of log 0 are lost", note_size(&file(&world, it)).unwrap() - 1));
@@ -73,14 +75,14 @@ async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
 
 #[tokio::test]
 async fn a_survivor_with_everything_answers_completely_and_a_log_that_nobody_serves_is_an_error() {
-    let mut world = World::committing_every(100, 1, Tls::Mutual).await;
-    append_through(&world, &mut world.collector("gateway").await, &[0]).await;
+    let mut world = World::start(1, Tls::Mutual).await;
+    world.append_through(&mut world.collector("gateway").await, &[0]).await;
     audit(&world, "checkpoint --held away.json", DONE, "");
-    end_log(&world);
+    world.end_log();
     continue_from(&mut world, 0, "").await;
     assert!(!audit(&world, "node policy --out new.policy", DONE, "after the loss of a majority").contains("LOST"));
     fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
-    end_log(&world);
+    world.end_log();
     audit(&world, "evidence export --session s TENANT --out s.zip", DONE, "4 logs without a gap");
     audit(&world, "archive tiles", DONE, "");
 

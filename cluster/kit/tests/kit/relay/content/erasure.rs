@@ -3,7 +3,7 @@
 use std::fs;
 
 use proofline_cluster::TENANT;
-use proofline_kit::inputs::span;
+use proofline_kit::{inputs::span, prelude::*};
 use serde_json::json;
 
 use super::{ALL, RelayFixture};

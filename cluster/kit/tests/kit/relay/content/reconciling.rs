@@ -3,7 +3,10 @@
 use std::{fmt::Write as _, fs, os::unix::fs::PermissionsExt as _};
 
 use proofline_cluster::TENANT;
-use proofline_kit::inputs::{self, span};
+use proofline_kit::{
+    inputs::{self, span},
+    prelude::*,
+};
 use proofline_proto::v1::{self, event::Body};
 use serde_json::{Value, json};
 

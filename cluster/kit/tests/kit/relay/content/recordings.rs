@@ -3,7 +3,7 @@
 use std::fs;
 
 use proofline_cluster::TENANT;
-use proofline_kit::{eventually, inputs::recording};
+use proofline_kit::{eventually, inputs::recording, prelude::*};
 use proofline_proto::content::ContentKind;
 use serde_json::Value;
 

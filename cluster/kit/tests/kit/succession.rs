@@ -1,0 +1,6 @@
+//! Ending a log, and continuing in its successor.
+
+mod answers;
+mod backup;
+mod reading;
+mod writing;
