@@ -224,17 +224,16 @@ fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
 }
 
 /// Returns the features of each crate that building a package needs, by the crate's name and version.
-fn features(arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
+fn features(arguments: &[&str]) -> BTreeMap<String, String> {
     let mut tree = Command::new(env!("CARGO"));
-    tree.args(["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p}|{f}"]).args(arguments);
+    tree.args(["tree", "--locked", "--edges", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}|{f}"]).args(arguments);
     let output = tree.current_dir(root()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
-    // A crate that macros use too appears with two sets of features.
-    let mut features = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut features = BTreeMap::new();
     for line in String::from_utf8(output.stdout).unwrap().lines() {
         let (name, enabled) = line.trim_end_matches(" (*)").split_once('|').unwrap();
-        features.entry(name.to_owned()).or_default().insert(enabled.to_owned());
+        features.insert(name.to_owned(), enabled.to_owned());
     }
     features
 }
