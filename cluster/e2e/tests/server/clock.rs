@@ -18,20 +18,20 @@ const RIGHT: &str = "+0";
 const YEAR_AHEAD: &str = "+365d";
 
 /// The wall clocks of a cluster's nodes: `faketime` reads each from a file of its own, so that it can be set while the node runs.
-pub(crate) struct WallClocks {
+struct WallClocks {
     library: String,
     directory: PathBuf,
 }
 
 impl WallClocks {
-    pub(crate) fn new(directory: &Path) -> Self {
+    fn new(directory: &Path) -> Self {
         let found = std::process::Command::new("sh").args(["-c", "ls /usr/lib/*/faketime/libfaketime.so.1"]).output().unwrap();
         let found = String::from_utf8(found.stdout).unwrap();
         let library = found.lines().next().expect("libfaketime is installed by make setup").to_owned();
         Self { library, directory: directory.to_owned() }
     }
 
-    pub(crate) fn set(&self, place: usize, offset: &str) {
+    fn set(&self, place: usize, offset: &str) {
         std::fs::write(self.file(place), format!("{offset}\n")).unwrap();
     }
 
@@ -40,7 +40,7 @@ impl WallClocks {
     }
 
     /// Returns the environment in which a program runs by a node's clock.
-    pub(crate) fn environment(&self, place: usize) -> [(&'static str, String); 4] {
+    fn environment(&self, place: usize) -> [(&'static str, String); 4] {
         [
             ("LD_PRELOAD", self.library.clone()),
             ("FAKETIME_TIMESTAMP_FILE", self.file(place).display().to_string()),
@@ -49,7 +49,7 @@ impl WallClocks {
         ]
     }
 
-    pub(crate) fn start(&self, world: &mut World, place: usize) {
+    fn start(&self, world: &mut World, place: usize) {
         let environment = self.environment(place);
         world.cluster.start_with(place, &environment.each_ref().map(|(name, value)| (*name, value.as_str()))).unwrap();
     }

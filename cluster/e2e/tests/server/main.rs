@@ -1,4 +1,4 @@
-//! Real nodes as processes, and what they answer to callers good and bad.
+//! The shipped programs as processes, on one cluster at a time. Tests that need no process are in `cluster/kit/tests/`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

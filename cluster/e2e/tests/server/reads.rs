@@ -1,4 +1,4 @@
-//! Reads of the published log from any node, over gRPC and as tiles over HTTP.
+//! Reads and streams at any node of three.
 
 use proofline_cluster::Tls;
 use proofline_kit::{World, inputs::event, prelude::*};
