@@ -41,12 +41,12 @@ build-tests: setup
 # Half of the tests wait for a node or a relay most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
 test: build-tests ## the quick tests: pure ones, those on the kit, the simulation, and a few of three real nodes
-	.ci/test.sh -- --skip planted::
+	.ci/test.sh -- --skip planted:: --skip under_load::
 
 .PHONY: build-e2e e2e e2e-clusters faults
 E2E := --test server --test clusters
 # The tests in those that inject faults or load, or need planted bugs.
-FAULTS := evil:: load:: log_changes:: planted:: relay::kills:: slow_link::
+FAULTS := evil:: log_changes:: planted:: relay::kills:: slow_link:: under_load::
 e2e-clusters faults: export RUST_TEST_THREADS = 1
 
 build-e2e: setup
@@ -61,7 +61,7 @@ e2e-clusters: build-e2e
 acceptance: faults
 faults: setup ## inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
 	cargo build $(PROGRAMS) --bin proofline-node-planted
-	status=0; .ci/test.sh $(E2E) --test pure -- $(FAULTS) || status=$$?; .ci/test.sh --test harness -- && exit $$status
+	status=0; .ci/test.sh $(E2E) --test pure --test storage -- $(FAULTS) || status=$$?; .ci/test.sh --test harness -- && exit $$status
 
 fmt: ## check the formatting
 	cargo fmt --all --check

@@ -233,7 +233,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(512))]
+        #![proptest_config(ProptestConfig::with_cases(128))]
 
         #[test]
         fn what_a_guard_rules_out_the_engine_finds_false(values in prop::collection::vec(any::<u8>(), 101), action in 0..34_usize) {

@@ -116,33 +116,6 @@ fn a_long_session_counts_as_erased_only_once_its_files_are_rewritten_also_across
 }
 
 #[test]
-fn one_round_of_the_sweep_deletes_more_than_a_minute_of_content_and_follows_a_changed_retention() {
-    let mut desk = PayloadFixture::new();
-    let (vault, mut chores) = (desk.open(), PayloadMaintenance::default());
-    let batch: Vec<_> = (0..66_500).map(|_| verified(&desk.commit("u-1", b"text"), b"text")).collect();
-    vault.put_all(desk.ledger.store(), &batch).unwrap();
-    let retain = |desk: &mut PayloadFixture, days| {
-        desk.ledger
-            .govern(Action::SetRetention(v1::SetRetention { tenant_id: TENANT.to_owned(), days, reason: "a law".to_owned() }))
-            .unwrap()
-    };
-    let finish = |desk: &PayloadFixture, chores: &mut PayloadMaintenance| {
-        while chores.step(&vault, desk.ledger.store(), 1).unwrap() != MaintenanceStep::Nothing {}
-        vault.totals(TENANT).unwrap().payloads
-    };
-    assert_eq!(vault.tenants_without_retention(desk.ledger.store(), 9).unwrap(), [TENANT]);
-    desk.ledger.wait(2 * DAY_NS);
-    retain(&mut desk, 1);
-    assert_eq!(vault.tenants_without_retention(desk.ledger.store(), 9).unwrap(), [""; 0]);
-    chores.sweep(desk.ledger.store()).unwrap();
-    retain(&mut desk, 3);
-    assert_eq!(finish(&desk, &mut chores), 66_500);
-    retain(&mut desk, 1);
-    chores.sweep(desk.ledger.store()).unwrap();
-    assert_eq!(finish(&desk, &mut chores), 0);
-}
-
-#[test]
 fn an_erasure_also_rewrites_the_files_that_still_hold_expired_payloads() {
     let mut desk = PayloadFixture::new();
     let (secret, vault) = (desk.commit("u-1", &noise(1, 1_000)), desk.open());
@@ -161,4 +134,36 @@ fn an_erasure_also_rewrites_the_files_that_still_hold_expired_payloads() {
     erase_payloads(&mut desk, payloads::erasure_of_entry(secret.index, secret.event()));
     desk.forget(&vault, 1);
     assert!(!is_on_disk(&desk, &piece));
+}
+
+/// `make faults` runs these.
+mod under_load {
+    use super::*;
+
+    #[test]
+    fn one_round_of_the_sweep_deletes_more_than_a_minute_of_content_and_follows_a_changed_retention() {
+        let mut desk = PayloadFixture::new();
+        let (vault, mut chores) = (desk.open(), PayloadMaintenance::default());
+        let batch: Vec<_> = (0..66_500).map(|_| verified(&desk.commit("u-1", b"text"), b"text")).collect();
+        vault.put_all(desk.ledger.store(), &batch).unwrap();
+        let retain = |desk: &mut PayloadFixture, days| {
+            desk.ledger
+                .govern(Action::SetRetention(v1::SetRetention { tenant_id: TENANT.to_owned(), days, reason: "a law".to_owned() }))
+                .unwrap()
+        };
+        let finish = |desk: &PayloadFixture, chores: &mut PayloadMaintenance| {
+            while chores.step(&vault, desk.ledger.store(), 1).unwrap() != MaintenanceStep::Nothing {}
+            vault.totals(TENANT).unwrap().payloads
+        };
+        assert_eq!(vault.tenants_without_retention(desk.ledger.store(), 9).unwrap(), [TENANT]);
+        desk.ledger.wait(2 * DAY_NS);
+        retain(&mut desk, 1);
+        assert_eq!(vault.tenants_without_retention(desk.ledger.store(), 9).unwrap(), [""; 0]);
+        chores.sweep(desk.ledger.store()).unwrap();
+        retain(&mut desk, 3);
+        assert_eq!(finish(&desk, &mut chores), 66_500);
+        retain(&mut desk, 1);
+        chores.sweep(desk.ledger.store()).unwrap();
+        assert_eq!(finish(&desk, &mut chores), 0);
+    }
 }
