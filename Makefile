@@ -10,7 +10,7 @@ export ROCKSDB_STATIC = 1
 
 # Packages and benchmarks link a fully optimised RocksDB, and jemalloc.
 package bench bench-compare bench-core bench-index: ROCKSDB = $(CACHE)/rocksdb/optimised
-RELEASE := --release --features proofline-node/jemalloc,proofline-relay/jemalloc
+JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -147,6 +147,11 @@ bench-index: ## time the console's index on ten million synthetic entries
 alone: setup ## check that each package compiles by itself, as `cargo install` builds it
 	.ci/alone.sh
 
+.PHONY: jemalloc
+acceptance: jemalloc
+jemalloc: setup ## check that node and relay compile with the allocator of the packages
+	cargo check $(PROGRAMS) $(JEMALLOC)
+
 python: ## lint, type-check and test the Python package
 	@PROOFLINE_CACHE=$(CACHE) .ci/python.sh
 
@@ -170,8 +175,8 @@ released: setup ## build the releases from their commits, and try them with toda
 	.ci/releases.sh $(CACHE)/releases
 	cargo build $(PROGRAMS)
 	PROOFLINE_RELEASED=$(CACHE)/releases cargo test --workspace --test released -- \
-		contract::a_plan contract::the_relay imports:: mixed:: packages:: rules::the_rule_packs upgrade::
-	@echo "released: SKIPPED the tests of large recorded data, which only FROM has. \`make test\` opens a small archive of each release"
+		contract::a_plan contract::the_relay imports:: mixed:: packages:: payloads::batches rules::the_rule_packs upgrade::its_processes
+	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 
 kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
@@ -179,7 +184,7 @@ kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILL
 
 package: ## write a tarball, a Debian package and a container image
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package optimised
-	cargo build $(RELEASE) $(PROGRAMS)
+	cargo build --release $(JEMALLOC) $(PROGRAMS)
 	verifier/page/build.sh release
 	cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
 
@@ -228,10 +233,10 @@ bench-core: ## micro-benchmarks without a cluster: apply, trees, proofs, verific
 
 bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-results.json
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
-	cargo build $(RELEASE) --workspace --bin proofline-bench --bin proofline-node
+	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
 
 bench-compare: ## measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
-	cargo build $(RELEASE) --workspace --bin proofline-bench --bin proofline-node
+	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)

@@ -24,7 +24,7 @@ use crate::{
     fixture::Fixture,
     inputs::{event, random_id},
     status::{definite, metadata, reason},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, eventually},
 };
 
 /// How long a signed command is valid: longer than a test repeats it.
@@ -128,6 +128,16 @@ pub trait Api: Fixture {
             ..Default::default()
         };
         self.command(&["alice"], Action::RegisterCollector(registration)).await.unwrap();
+
+        // A follower refuses a collector whose registration it has not applied yet.
+        let head = v1::GetCollectorHeadRequest { collector_id: name.to_owned(), lane: 0 };
+        for place in 0..self.plan().nodes.len() {
+            eventually("every node that answers knows the collector", async || {
+                let answer = self.ingest(place, name).get_collector_head(head.clone()).await;
+                !answer.is_err_and(|status| reason(&status) == "UNKNOWN_COLLECTOR")
+            })
+            .await;
+        }
 
         Collector::open(self.ingest(0, name), name, key).await
     }

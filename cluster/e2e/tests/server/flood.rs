@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_cluster::Tls;
-use proofline_kit::{Collector, TIMEOUT, World, inputs::event, prelude::*};
+use proofline_kit::{Collector, World, inputs::event, prelude::*};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -19,7 +19,7 @@ pub(crate) const END_HEADERS: u8 = 4;
 /// The allowed growth of a node's memory.
 const GROWTH_MAX: u64 = 96 << 20;
 /// Shorter than the keep-alive of 20 s, which would close any silent connection.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const BEFORE_KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = &(payload.len() as u32).to_be_bytes()[1..];
@@ -47,7 +47,7 @@ pub(crate) async fn connect(world: &World) -> TcpStream {
 pub(crate) async fn honest(world: &World, gateway: &mut Collector) {
     let mut ingest = world.ingest(0, "gateway");
     let appended = ingest.append(gateway.sign(vec![event("honest")]));
-    tokio::time::timeout(TIMEOUT, appended).await.expect("answered in time").unwrap();
+    tokio::time::timeout(BEFORE_KEEP_ALIVE, appended).await.expect("answered in time").unwrap();
 }
 
 pub(crate) fn check_growth(world: &World, before: u64) {
@@ -69,7 +69,7 @@ async fn is_turned_away(mut stream: TcpStream, flood: &[u8]) -> bool {
     tokio::select! {
         () = writes => false,
         _ = closed => true,
-        () = tokio::time::sleep(CLOSE_TIMEOUT) => false,
+        () = tokio::time::sleep(BEFORE_KEEP_ALIVE) => false,
     }
 }
 

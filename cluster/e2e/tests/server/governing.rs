@@ -115,3 +115,14 @@ async fn evidence_that_is_asked_for_right_behind_the_seal_is_complete() {
     let proven = done(&[&admin[..], &["prove", "--session", "s", "--tenant", TENANT, "--out", text(&out)]].concat());
     assert!(proven.contains("completeness: complete"), "{proven}");
 }
+
+#[tokio::test]
+async fn tail_waits_for_the_checkpoint_over_an_acknowledged_entry() {
+    let world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+
+    for appended in 1..=3 {
+        world.append_through(&mut gateway, &[0]).await;
+        assert_eq!(world.text(&["tail", "--once", "--from", "0", "--session", "s"]).lines().count(), appended);
+    }
+}

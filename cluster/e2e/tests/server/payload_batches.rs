@@ -1,6 +1,7 @@
 //! Payloads in batches on real nodes: uploads, reads as one access, and repair.
 
 mod erasure;
+mod search;
 
 use std::{fs, time::Instant};
 
@@ -8,12 +9,16 @@ use proofline_client::{PayloadState, Reason};
 use proofline_cluster::Tls;
 use proofline_kit::{
     POLL_INTERVAL, TIMEOUT, World,
-    batches::{accesses, append_drafts, call, given, read, upload},
+    batches::{accesses, append_drafts, call, dropped, given, read, upload},
+    expect,
     payloads::{directory, holds},
     peer::peer_at,
     prelude::*,
 };
-use proofline_proto::v1;
+use proofline_proto::{
+    content::{DropReason, DroppedPayload},
+    v1,
+};
 use prost::Message as _;
 
 use crate::standstill::Standstill;
@@ -62,4 +67,29 @@ async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_afte
         assert!(Instant::now() < until, "the node does not fetch its payloads again");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+#[tokio::test]
+async fn a_dropped_payload_is_accepted_only_for_an_approver() {
+    let world = World::start(3, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    let rule = r#"@id("refunds") @containment("require_approval") @severity("high")
+        forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };"#;
+    let rules = v1::ActivateRules {
+        bundle: None,
+        rules: rule.to_owned(),
+        engine: proofline_ledger::ENGINE.to_owned(),
+        simulation_digest: vec![1; 32],
+        reason: "a test".to_owned(),
+        ..Default::default()
+    };
+    world.command(&["alice", "bob"], v1::command::Action::ActivateRules(rules)).await.unwrap();
+    let uploads =
+        append_drafts(&world, &mut gateway, vec![dropped(call("s", "refund", "{\"eur\":9}")), dropped(call("s", "query", "{}"))], &[0])
+            .await;
+    assert_eq!(upload(&world, 0, &uploads).await, [None, Some(Reason::PayloadDropped)]);
+    let mark = DroppedPayload { reason: DropReason::QueueFull, bytes: 2 };
+    assert_eq!(read(&world, 1, &uploads).await, [given(&uploads[0]), PayloadState::Dropped(mark)]);
+    let get = ["payload", "get", &uploads[1].index.to_string(), "--out", "none.txt"];
+    expect(&world.run("auditor", &get), 1, "dropped the payload of 2 bytes (queue_full)");
 }

@@ -261,7 +261,9 @@ async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
     let stranger = ask(0, &other.id, asked, 0).await.unwrap_err();
     assert_eq!((stranger.code(), reason(&stranger).as_str()), (Code::NotFound, "UNKNOWN_SUBJECT"));
 
-    let since = Instant::now();
+    for place in [1, 2] {
+        world.published(place, asked + 1).await;
+    }
     let signer = world.signer("rita");
     let granting = async {
         let index = asked.to_string();
@@ -269,8 +271,8 @@ async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
         world.json(&["approval", "grant", &index, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
     };
     let (one, other, ()) = tokio::join!(ask(1, "gateway", asked, 25_000), ask(2, "gateway", asked, 25_000), granting);
+    // A wait that times out answers with the state from before it.
     assert_eq!((one.unwrap(), other.unwrap()), (vec![ApprovalState::Granted], vec![ApprovalState::Granted]));
-    assert!(since.elapsed() < Duration::from_secs(20), "they were told, and did not only wait");
     let used = world.propose(1, &mut gateway, payment()).await;
     assert_eq!(used.verdict(), v1::Verdict::Allow);
     assert_eq!(ask(1, "gateway", asked, 25_000).await.unwrap(), [ApprovalState::Used]);

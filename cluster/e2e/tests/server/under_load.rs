@@ -6,13 +6,13 @@ use std::{
 };
 
 use proofline_cluster::Tls;
-use proofline_kit::{Collector, POLL_INTERVAL, TIMEOUT, World, inputs::run_started, prelude::*};
+use proofline_kit::{Collector, POLL_INTERVAL, World, inputs::run_started, prelude::*};
 use proofline_proto::v1;
 use prost::Message as _;
 use tokio::net::TcpStream;
 
 use crate::{
-    flood::{check_growth, connect, honest},
+    flood::{BEFORE_KEEP_ALIVE, check_growth, connect, honest},
     standstill::Standstill,
 };
 
@@ -47,7 +47,7 @@ async fn thinned_out(crowd: &[TcpStream], to: usize) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, thinned).await.expect("whoever is beyond the bound is closed on");
+    tokio::time::timeout(BEFORE_KEEP_ALIVE, thinned).await.expect("whoever is beyond the bound is closed on");
 }
 
 /// Opens ten thousand connections while well-behaved callers continue, each on a new connection.

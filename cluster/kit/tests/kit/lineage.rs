@@ -1,6 +1,6 @@
 //! What a node refuses to answer about lineage, and how the command line explains a short answer.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proofline_cluster::{TENANT, spiffe};
 use proofline_kit::{
@@ -163,7 +163,8 @@ async fn a_node_gives_so_many_answers_at_once_and_forgets_readers_that_went_away
     let ended = tokio::time::timeout(TIMEOUT, ended).await.expect("in time").unwrap_err();
     assert_eq!(ended.code(), Code::PermissionDenied, "{ended:?}");
     drop(open);
-    let until = Instant::now() + TIMEOUT;
+    // After 30 s the node would drop them as slow readers anyway.
+    let until = Instant::now() + Duration::from_secs(20);
     while ask(&kit, 0, "auditor", about(Vec::new())).await.is_err() {
         assert!(Instant::now() < until, "the answers ended with their readers");
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -1,23 +1,17 @@
 //! Payloads in batches: the result of each upload, and who may read them.
 
-mod search;
-
 use proofline_client::{CallError, PayloadState, Reason, commit_to};
 use proofline_kit::{
     Kit, REGISTRARS,
     batches::{
-        ALL_KINDS, SALT, accesses, append_drafts, call, carried_out, client_at, dropped, erase, for_tenant, given, log_entries, read,
-        upload,
+        ALL_KINDS, SALT, accesses, append_drafts, call, carried_out, client_at, erase, for_tenant, given, log_entries, read, upload,
     },
     expect,
     payloads::holds,
     prelude::*,
     told,
 };
-use proofline_proto::{
-    content::{self, DropReason, DroppedPayload},
-    v1,
-};
+use proofline_proto::{content, v1};
 use proofline_verifier::EntryIndex;
 use prost::Message as _;
 
@@ -48,30 +42,6 @@ async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
     let is_same_hour = log_entries(&kit, 0, &uploads[..1]).await[0].committed_unix_ns / 3_600_000_000_000
         == proofline_proto::clock::now_unix_ns() / 3_600_000_000_000;
     assert!(head.apply_version == 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour), "{head:?}");
-}
-
-#[tokio::test]
-async fn a_dropped_payload_is_accepted_only_for_an_approver() {
-    let kit = Kit::start();
-    let mut gateway = kit.collector("gateway").await;
-    let rule = r#"@id("refunds") @containment("require_approval") @severity("high")
-        forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };"#;
-    let rules = v1::ActivateRules {
-        bundle: None,
-        rules: rule.to_owned(),
-        engine: proofline_ledger::ENGINE.to_owned(),
-        simulation_digest: vec![1; 32],
-        reason: "a test".to_owned(),
-        ..Default::default()
-    };
-    kit.command(&["alice", "bob"], v1::command::Action::ActivateRules(rules)).await.unwrap();
-    let uploads =
-        append_drafts(&kit, &mut gateway, vec![dropped(call("s", "refund", "{\"eur\":9}")), dropped(call("s", "query", "{}"))], &[0]).await;
-    assert_eq!(upload(&kit, 0, &uploads).await, [None, Some(Reason::PayloadDropped)]);
-    let mark = DroppedPayload { reason: DropReason::QueueFull, bytes: 2 };
-    assert_eq!(read(&kit, 0, &uploads).await, [given(&uploads[0]), PayloadState::Dropped(mark)]);
-    let get = ["payload", "get", &uploads[1].index.to_string(), "--out", "none.txt"];
-    expect(&kit.run("auditor", &get), 1, "dropped the payload of 2 bytes (queue_full)");
 }
 
 #[tokio::test]

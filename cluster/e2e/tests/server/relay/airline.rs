@@ -53,7 +53,7 @@ async fn with_recordings_the_findings_are_the_same_live_as_imported() {
     let root = in_checkout("");
     let (data, mut traces) = (proofline_cluster::recordings::airline_runs().unwrap(), String::new());
     flate2::read::GzDecoder::new(fs::File::open(&data).unwrap()).read_to_string(&mut traces).unwrap();
-    let (imported, live) = tokio::join!(alerting(&root), alerting(&root));
+    let imported = alerting(&root).await;
     let plan = imported.world.plan();
     PlannedRelay::add(plan, RelaySettings { name: "importer", ..Default::default() }).await.unwrap();
     let import = |options: &[&str]| {
@@ -66,8 +66,13 @@ async fn with_recordings_the_findings_are_the_same_live_as_imported() {
     let output = import(&["--history-after", "never"]);
     assert!(output.status.success(), "{output:?}");
 
+    let expected = findings(&imported).await;
+    let events = String::from_utf8(import(&["--dry-run"]).stdout).unwrap();
+    drop(imported);
+
+    let live = alerting(&root).await;
     let (spans, mut reports) = (attributes(&traces), Vec::new());
-    for line in String::from_utf8(import(&["--dry-run"]).stdout).unwrap().lines() {
+    for line in events.lines() {
         let event: Value = serde_json::from_str(line).unwrap();
         let (id, by) = (event["correlation"]["span_id"].as_str().unwrap(), &event["attribution"]);
         let mut request =
@@ -93,7 +98,6 @@ async fn with_recordings_the_findings_are_the_same_live_as_imported() {
         }
     }
     live.delivered().await;
-    let expected = findings(&imported).await;
     assert!(OF_RECORDS.iter().all(|rule| expected.keys().any(|(found, _)| found == rule)), "{expected:?}");
     assert_eq!(findings(&live).await, expected);
 }

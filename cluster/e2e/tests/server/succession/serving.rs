@@ -3,7 +3,7 @@
 use std::{fs, process::Stdio};
 
 use proofline_cluster::{Binaries, TENANT, Tls};
-use proofline_kit::{POLL_INTERVAL, REGISTRARS, TIMEOUT, World, expect, prelude::*};
+use proofline_kit::{REGISTRARS, TIMEOUT, World, eventually, expect, prelude::*};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     process::{Child, Command},
@@ -97,7 +97,7 @@ async fn readers_find_a_server_that_runs_from_a_backup_and_get_the_signatures() 
         let status = String::from_utf8(world.typed("auditor", "cluster status").stdout).unwrap();
         servers.iter().all(|(_, address)| status.contains(&format!("ONE COPY, on {address}")))
     };
-    assert!(std::iter::repeat_with(|| std::thread::sleep(POLL_INTERVAL)).take(100).any(|()| is_listed()));
+    eventually("both servers are listed", async || is_listed()).await;
     expect(&world.typed("tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip")), 0, "");
     let verified = world.typed("tenant", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");

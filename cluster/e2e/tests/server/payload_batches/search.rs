@@ -1,10 +1,10 @@
-//! `proofline search`.
+//! `proofline search` on a node that writes its log to a file.
 
 use std::fs;
 
-use proofline_cluster::TENANT;
+use proofline_cluster::{TENANT, Tls};
 use proofline_kit::{
-    Kit, REGISTRARS,
+    REGISTRARS, World,
     batches::{accesses, append_drafts, call, draft, dropped, for_tenant, upload},
     expect, files,
     prelude::*,
@@ -12,8 +12,8 @@ use proofline_kit::{
 use proofline_proto::{content, v1};
 use serde_json::{Value, json};
 
-fn search(kit: &Kit, arguments: &[&str]) -> Value {
-    let output = kit.run("auditor", &[&["search", "--tenant", TENANT, "--output", "json"], arguments].concat());
+fn search(world: &World, arguments: &[&str]) -> Value {
+    let output = world.run("auditor", &[&["search", "--tenant", TENANT, "--output", "json"], arguments].concat());
     expect(&output, 0, "");
     serde_json::from_slice(&output.stdout).unwrap()
 }
@@ -24,8 +24,8 @@ fn found(result: &Value) -> Vec<u64> {
 
 #[tokio::test]
 async fn a_search_finds_content_counts_what_it_skipped_and_leaves_its_text_nowhere() {
-    let kit = Kit::start();
-    let mut gateway = kit.collector("gateway").await;
+    let world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
     let outcome = v1::ActionOutcome { intent_event_id: vec![7; 16], status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
     let drafts = vec![
         draft("s", v1::event::Body::IntentDeclared(v1::IntentDeclared::default()), content::PROMPT, b"Remove the Zebra42 folder"),
@@ -36,31 +36,31 @@ async fn a_search_finds_content_counts_what_it_skipped_and_leaves_its_text_nowhe
         call("t", "Bash", "zebra42, never uploaded"),
         dropped(call("t", "Bash", "zebra42, dropped")),
     ];
-    let uploads = append_drafts(&kit, &mut gateway, drafts, &[0]).await;
-    assert_eq!(upload(&kit, 0, &uploads[..5]).await, [None; 5]);
-    expect(&for_tenant(&kit, "admin", &format!("payload erase --entry {} --ground secret {REGISTRARS}", uploads[4].index)), 0, "");
+    let uploads = append_drafts(&world, &mut gateway, drafts, &[0]).await;
+    assert_eq!(upload(&world, 0, &uploads[..5]).await, [None; 5]);
+    expect(&for_tenant(&world, "admin", &format!("payload erase --entry {} --ground secret {REGISTRARS}", uploads[4].index)), 0, "");
     let [prompt, arguments, result] = [0, 1, 2].map(|at| uploads[at].index);
 
-    let all = search(&kit, &["ZEBRA42", "--reason", "case 7"]);
+    let all = search(&world, &["ZEBRA42", "--reason", "case 7"]);
     assert_eq!((found(&all), &all["proven"], &all["end"]), (vec![arguments, prompt], &json!(false), &json!("period_searched")));
     let skipped = json!({ "cut": "1", "dropped": "1", "erased": "1", "expired": "0", "missing": "1", "ended_logs": false });
     assert_eq!((&all["searched"], &all["not_searched"]), (&json!("3"), &skipped));
     let newest = ["session", "agent", "tool", "verdict", "excerpt"].map(|field| all["matches"][0][field].as_str().unwrap());
     assert_eq!(newest, ["s", "agent-1", "Bash", "ALLOW", r#"{"command":"rm -rf "zebra42""}"#]);
-    let [access] = &accesses(&kit).await[..] else { panic!("not one access") };
+    let [access] = &accesses(&world).await[..] else { panic!("not one access") };
     assert_eq!((access.kind(), access.purpose.as_str()), (v1::AccessKind::PayloadSearch, "case 7"));
 
-    let first = search(&kit, &["zebra42", "--results", "--limit", "1"]);
+    let first = search(&world, &["zebra42", "--results", "--limit", "1"]);
     assert_eq!((found(&first), &first["matches"][0]["tool"], &first["end"]), (vec![result], &json!("Bash"), &json!("limit_reached")));
     assert_eq!(
-        found(&search(&kit, &["zebra42", "--results", "--before", first["continue_before"].as_str().unwrap()])),
+        found(&search(&world, &["zebra42", "--results", "--before", first["continue_before"].as_str().unwrap()])),
         [arguments, prompt]
     );
-    assert_eq!(found(&search(&kit, &["Zebra42", "--case-sensitive"])), [prompt]);
-    assert_eq!(found(&search(&kit, &["zebra42", "--to", "2020-01-01T00:00:00Z"])), [0; 0]);
-    expect(&for_tenant(&kit, "auditor", "search zebra42"), 0, "Not searched: 1 dropped, 1 erased, 1 missing on this node, the end of 1");
+    assert_eq!(found(&search(&world, &["Zebra42", "--case-sensitive"])), [prompt]);
+    assert_eq!(found(&search(&world, &["zebra42", "--to", "2020-01-01T00:00:00Z"])), [0; 0]);
+    expect(&for_tenant(&world, "auditor", "search zebra42"), 0, "Not searched: 1 dropped, 1 erased, 1 missing on this node, the end of 1");
 
-    for file in files(&kit.plan().root) {
+    for file in files(&world.plan().root) {
         let bytes = fs::read(&file).unwrap_or_default().to_ascii_lowercase();
         assert!(!bytes.windows(7).any(|it| it == b"zebra42"), "{} has the text", file.display());
     }
