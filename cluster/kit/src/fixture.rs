@@ -8,7 +8,7 @@ use std::{
 use proofline::CapturedOutput;
 use proofline_cluster::{Plan, PlannedNode};
 
-use crate::publisher::Publishing;
+use crate::publisher::PublishGuard;
 
 /// A [`Kit`](crate::Kit) or a [`World`](crate::World). `place` is the position of a node in the plan.
 pub trait Fixture {
@@ -16,7 +16,7 @@ pub trait Fixture {
     fn plan(&self) -> &Plan;
 
     /// Has checkpoints published until the result is dropped, for a call that waits for one over its own entries.
-    fn keep_publishing(&self) -> Publishing;
+    fn keep_publishing(&self) -> PublishGuard;
 
     /// Runs `proofline` as the administrator, who holds every operator's key, however it ends.
     fn proofline(&self, arguments: &[&str]) -> CapturedOutput;

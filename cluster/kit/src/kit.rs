@@ -16,7 +16,7 @@ use crate::{
     api::Api as _,
     fixture::Fixture,
     log,
-    publisher::{Publishing, publish},
+    publisher::{PublishGuard, publish},
     relay::Relay,
     service::{Service, block_on, outside_runtime},
 };
@@ -161,10 +161,10 @@ impl Fixture for Kit {
         &self.plan
     }
 
-    fn keep_publishing(&self) -> Publishing {
-        let Some(node) = &self.node else { return Publishing::default() };
+    fn keep_publishing(&self) -> PublishGuard {
+        let Some(node) = &self.node else { return PublishGuard::default() };
         self.publish();
-        Publishing::start(node.publisher.clone())
+        PublishGuard::start(node.publisher.clone())
     }
 
     fn proofline(&self, arguments: &[&str]) -> CapturedOutput {

@@ -37,7 +37,7 @@ pub use command_line::{REGISTRARS, expect, program, told};
 pub use fixture::{files, in_checkout};
 pub use kit::Kit;
 pub use log::{entries, events, model_names, outcomes};
-pub use publisher::Publishing;
+pub use publisher::PublishGuard;
 pub use relay::Relay;
 pub use wait::{POLL_INTERVAL, TIMEOUT, eventually};
 pub use world::World;

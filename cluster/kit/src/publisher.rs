@@ -25,9 +25,9 @@ async fn round(trigger: &Trigger) -> bool {
 /// Checkpoints are published until this is dropped. The default is for nodes that publish by themselves.
 #[derive(Debug, Default)]
 #[must_use = "publishing ends when this is dropped"]
-pub struct Publishing(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+pub struct PublishGuard(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
-impl Publishing {
+impl PublishGuard {
     /// Publishes on a thread of its own, so that the test may block.
     pub(crate) fn start(trigger: Trigger) -> Self {
         let (stop, stopped) = mpsc::channel();
@@ -39,7 +39,7 @@ impl Publishing {
     }
 }
 
-impl Drop for Publishing {
+impl Drop for PublishGuard {
     fn drop(&mut self) {
         let Some((stop, thread)) = self.0.take() else { return };
         drop(stop);

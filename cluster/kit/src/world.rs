@@ -11,7 +11,7 @@ use crate::{
     api::Api as _,
     command_line::CommandLine as _,
     fixture::Fixture,
-    publisher::Publishing,
+    publisher::PublishGuard,
     wait::{POLL_INTERVAL, TIMEOUT, eventually},
 };
 
@@ -106,8 +106,8 @@ impl Fixture for World {
         &self.cluster.plan
     }
 
-    fn keep_publishing(&self) -> Publishing {
-        Publishing::default()
+    fn keep_publishing(&self) -> PublishGuard {
+        PublishGuard::default()
     }
 
     fn proofline(&self, arguments: &[&str]) -> CapturedOutput {

@@ -165,7 +165,7 @@ async fn watchers_of_containment_hold_little_and_each_hears_of_a_change() {
     assert_eq!(watching.len(), 1_000);
     for watcher in &mut watching {
         let heard = async { while watcher.message().await.unwrap().unwrap().index < cause {} };
-        tokio::time::timeout(TIMEOUT, heard).await.expect("a watcher is told in time");
+        tokio::time::timeout(TIMEOUT, heard).await.expect("every watcher receives the change");
     }
     let now = world.resident(0);
     println!("resident: {} MiB before, {} MiB now", before >> 20, now >> 20);

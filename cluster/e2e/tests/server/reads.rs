@@ -64,7 +64,7 @@ async fn a_message_of_a_stream_that_is_too_large_ends_that_stream_alone() {
         let head = ingest.get_collector_head(asked).await.unwrap().into_inner();
         assert_eq!(head.last.unwrap().sequence, 3, "nothing of it was appended, nor what came behind it");
         batches.send(honest.sign(vec![event("honest")])).await.unwrap();
-        assert_eq!(going_on.message().await.unwrap().unwrap().sequence, 2, "the other stream goes on");
+        assert_eq!(going_on.message().await.unwrap().unwrap().sequence, 2, "the other stream continues");
         (greedy.sequence, greedy.previous) = (sequence, previous);
         let receipt = ingest.append(greedy.sign(vec![event("greedy")])).await.unwrap().into_inner();
         assert_eq!(receipt.sequence, 4, "so does this collector, with what is not too large");

@@ -47,7 +47,7 @@ async fn thinned_out(crowd: &[TcpStream], to: usize) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(BEFORE_KEEP_ALIVE, thinned).await.expect("whoever is beyond the bound is closed on");
+    tokio::time::timeout(BEFORE_KEEP_ALIVE, thinned).await.expect("connections beyond the limit are closed");
 }
 
 /// Opens ten thousand connections while well-behaved callers continue, each on a new connection.

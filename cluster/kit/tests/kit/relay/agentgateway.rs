@@ -25,17 +25,17 @@ struct Check {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Checked {
+struct CheckResponse {
     #[prost(message, optional, tag = "1")]
     pass: Option<()>,
     #[prost(message, optional, tag = "3")]
-    error: Option<Refused>,
+    error: Option<Refusal>,
     #[prost(message, optional, tag = "4")]
     header_mutation: Option<Mutation>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Refused {
+struct Refusal {
     #[prost(int32, tag = "1")]
     code: i32,
     #[prost(string, tag = "2")]
@@ -56,7 +56,7 @@ struct Header {
     value: Vec<u8>,
 }
 
-async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &str)], message: &Value) -> Checked {
+async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &str)], message: &Value) -> CheckResponse {
     let text = |value: &str| prost_types::Value { kind: Some(prost_types::value::Kind::StringValue(value.to_owned())) };
     let fields = metadata.iter().map(|(key, value)| ((*key).to_owned(), text(value))).collect();
     let mut request = tonic::Request::new(Check {
@@ -70,7 +70,7 @@ async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &s
     let channel = Channel::from_shared(format!("http://{}", relayed.address)).unwrap().connect().await.unwrap();
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.unwrap();
-    let codec = ProstCodec::<Check, Checked>::default();
+    let codec = ProstCodec::<Check, CheckResponse>::default();
     grpc.unary(request, http::uri::PathAndQuery::from_static(path), codec).await.unwrap().into_inner()
 }
 

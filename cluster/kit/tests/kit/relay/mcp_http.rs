@@ -26,13 +26,13 @@ use super::RelayFixture;
 
 /// What a server over HTTP got, and the end of the answer that it has begun.
 #[derive(Clone, Default)]
-struct Served {
+struct ServerState {
     got: Arc<Mutex<Vec<(HeaderMap, Value)>>>,
     answering: Arc<Mutex<Option<mpsc::UnboundedSender<String>>>>,
 }
 
 /// Serves on a free port. A response starts with a notification, and continues when the test releases it.
-async fn serve(served: Served) -> String {
+async fn serve(served: ServerState) -> String {
     let answer = move |headers: HeaderMap, body: Bytes| {
         let served = served.clone();
         async move {
@@ -63,7 +63,7 @@ async fn read_until(stream: &mut TcpStream, expected: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_over_http_stream_through_and_a_denied_tool_is_answered_by_the_proxy() {
     let mut relayed = RelayFixture::ruled("");
-    let served = Served::default();
+    let served = ServerState::default();
     let url = serve(served.clone()).await;
     let server = format!("\n[[mcp]]\nname = \"crm\"\ntenant = \"acme\"\nurl = \"{url}\"\nheaders = {{ x-team = \"billing\" }}\n");
     fs::write(&relayed.config, fs::read_to_string(&relayed.config).unwrap() + &server).unwrap();
