@@ -116,7 +116,7 @@ impl Walker<'_> {
     }
 
     /// Returns what the log may show of a declared target: a plain name, or the scheme and host of a URL. Anything else may be a password,
-    /// as in `-e KEY=VALUE`. The same holds for any word of a guessed command.
+    /// as in `-e KEY=VALUE`. So may any word of a command that was inferred rather than parsed.
     pub(super) fn shown_target(&self, value: &str) -> Option<String> {
         if self.is_guessing {
             return None;
