@@ -306,7 +306,7 @@ fn indexed(world: &mut CoreFixture) -> KeyIndex {
     }
     let (map_root, state_digest) = (index.root().0.to_vec(), world.ledger.state_digest().0.to_vec());
     let at = EntryIndex(size.0);
-    world.item(peer::item::Item::Commitment(v1::StateCommitment { size: size.0, map_root, state_digest }));
+    world.item(peer::item::Item::Commitment(v1::StateCommitment { size: size.0, map_root, state_digest, clock_unix_ns: 0 }));
     world.store.commit(index.take_changes(Some(at)));
     index
 }

@@ -18,9 +18,9 @@ const ASK_FIRST: &str = "ask-first";
 
 /// A row of [`sets::Set::AgentApprovals`].
 #[derive(Clone, PartialEq, Message)]
-struct CoveredRow {
+pub(crate) struct CoveredRow {
     #[prost(fixed64, tag = "1")]
-    until_unix_ns: u64,
+    pub(crate) until_unix_ns: u64,
     /// The entry that requested the approval.
     #[prost(uint64, tag = "2")]
     intent_index: u64,

@@ -46,7 +46,8 @@ pub const CLIENT_DATA_BYTES_MAX: usize = 1_024;
 pub const PASSKEY_OPERATORS_PER_REQUEST_MAX: usize = 100;
 /// Timeout of an approval request, in nanoseconds: 24 hours. Before apply version 2 there was none.
 pub const APPROVAL_WAITS_NS: u64 = 24 * 3_600 * 1_000_000_000;
-/// How long an approval covers later calls on its `ask-first` resources, from its request, in nanoseconds: 30 days. From apply version 3 on.
+/// How long an approval covers later calls on its `ask-first` resources, from its request, in nanoseconds: 30 days. From apply version 3
+/// on.
 pub const APPROVAL_COVERS_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
 /// How long a denial or a spawn counts as recent, in nanoseconds: ten minutes.
 pub const RECENT_NS: u64 = 600 * 1_000_000_000;
@@ -109,7 +110,7 @@ pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.
 pub const RULE_DEPTH_MAX: usize = 32;
 /// The highest apply version that this build supports. It supports all earlier ones.
-pub const APPLY_VERSION: u32 = 3;
+pub const APPLY_VERSION: u32 = 4;
 /// The highest frozen apply version. Later ones are drafts, for development clusters only.
 pub const APPLY_VERSION_FINAL: u32 = 3;
 /// Longest URL of an outlet, in bytes.

@@ -52,6 +52,8 @@ pub(crate) struct Log {
     pub(crate) unconfirmed: bool,
     /// Entries before this index may be swept, unless something refers to them.
     pub(crate) kept_from: u64,
+    /// Every repair of the ledger's time, oldest first.
+    pub(crate) misdated: Vec<v1::MisdatedStretch>,
     /// Index of the genesis.
     first: u64,
     tree: Frontier<LogHash>,
@@ -59,6 +61,8 @@ pub(crate) struct Log {
     edge: Vec<Hash>,
     digest: Hash,
     now: UnixNanos,
+    /// The leader's clock at the group that is being applied. No replay knows it, unless an entry records it.
+    proposed: UnixNanos,
     appended: Vec<PendingEntry>,
     /// The appended entries, concatenated, with zeros in place of pending hashes.
     entries: Vec<u8>,
@@ -127,11 +131,13 @@ impl Log {
             end: head.end,
             unconfirmed: head.unconfirmed,
             kept_from: head.kept_from,
+            misdated: head.misdated,
             first: logs::start(head.size),
             edge: edge(store, head.size)?,
             tree: Frontier::restore(logs::within(head.size), peaks).ok_or_else(damaged)?,
             digest: digest.unwrap_or_default(),
             now: UnixNanos(head.last_unix_ns),
+            proposed: UnixNanos(0),
             appended: Vec::new(),
             entries: Vec::new(),
             written: Vec::new(),
@@ -181,9 +187,14 @@ impl Log {
         EntryIndex(self.size().0)
     }
 
-    /// Committed time never goes backwards, whatever a leader proposes.
+    /// Committed time never goes backwards within a log, whatever a leader proposes.
     pub(crate) fn advance(&mut self, proposed: UnixNanos) {
         self.now = self.now.max(proposed);
+        self.proposed = proposed;
+    }
+
+    pub(crate) fn proposed(&self) -> UnixNanos {
+        self.proposed
     }
 
     /// Appends one entry. It is written once [`Self::complete`] made its hashes.
@@ -309,6 +320,7 @@ impl Log {
             end: self.end.clone(),
             unconfirmed: self.unconfirmed,
             kept_from: self.kept_from,
+            misdated: self.misdated.clone(),
         };
         writes.put(Table::Head, key::SINGLE, &head);
     }

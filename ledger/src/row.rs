@@ -49,6 +49,9 @@ pub(crate) struct HeadRow {
     /// Entries before this index may be swept, unless something refers to them.
     #[prost(uint64, tag = "15")]
     pub(crate) kept_from: u64,
+    /// Every repair of the ledger's time, oldest first.
+    #[prost(message, repeated, tag = "16")]
+    pub(crate) misdated: Vec<v1::MisdatedStretch>,
 }
 
 /// A row of [`Table::Lanes`].

@@ -8,6 +8,7 @@ mod chunks;
 mod inheritance;
 mod picked;
 mod sweep;
+mod time_repair;
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -95,6 +96,7 @@ impl Ledger {
         let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
         let end = self.check_order(store, &order, &ending.checkpoint)?;
         let (size, last) = (self.log.size(), EntryIndex(self.log.size().0.saturating_sub(1)));
+        let misdated = self.log.end.as_ref().filter(|_| end.loss.is_none()).and_then(|closing| closing.misdated);
         let inheritance = Inheritance::of(store, tally)?;
         let predecessor = v1::Predecessor {
             origin: self.log.origin.clone(),
@@ -105,16 +107,22 @@ impl Ledger {
             rows_root: inheritance.root().0.to_vec(),
             rows: inheritance.rows(),
             order: Some(order.signed.clone()),
+            misdated,
         };
         let mut memory = RowCache::default();
         let mut writes = WriteSet::new(store, &mut memory);
         ending::check_successor(&self.log, &writes, end)?;
         // Not the time of the head: refusals advance that, and a replay does not see them.
         let now = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
-        self.log.succeed(&end.successor_origin, now.max(UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns))));
+        let now = now.max(UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns)));
+        self.log.succeed(&end.successor_origin, misdated.map_or(now, |stretch| UnixNanos(stretch.until_unix_ns)));
         (self.sessions, self.memory) = (SessionCache::of_log(size.log() + 1), RowCache::default());
         if let Some(loss) = &end.loss {
             self.recover(&mut writes, &order, loss)?;
+        }
+        if let Some(stretch) = misdated {
+            self.log.misdated.push(stretch);
+            time_repair::redate_rows(&mut writes, stretch)?;
         }
         self.begin_successor(&mut writes, end, predecessor)?;
         writes.finish();
@@ -125,6 +133,9 @@ impl Ledger {
 
     fn check_order<'a>(&self, store: &impl Store, order: &'a PreparedCommand, checkpoint: &[u8]) -> Result<&'a v1::EndLog, ApplyError> {
         let v1::command::Action::EndLog(end) = &order.action else { return Err(Refusal::Malformed("the order ends no log").into()) };
+        if end.loss.is_some() && end.time_repair.is_some() {
+            return Err(Refusal::Malformed("a recovery cannot repair time: do that in its successor").into());
+        }
         let ends_here = match &end.loss {
             None => self.planned_order(store)?.as_ref() == Some(&order.signed),
             Some(loss) => loss.size == self.log.size().0 && loss.root == self.log.root().0,
@@ -203,7 +214,12 @@ pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool
     }
     changes.rows.push(Change { table: Table::Checkpoint, key: key::SINGLE.to_vec(), value: Some(checkpoint) });
     if last.is_none() {
-        let said = v1::StateCommitment { size: size.0, map_root: keys.root().0.to_vec(), state_digest: head.state_digest.0.to_vec() };
+        let said = v1::StateCommitment {
+            size: size.0,
+            map_root: keys.root().0.to_vec(),
+            state_digest: head.state_digest.0.to_vec(),
+            clock_unix_ns: 0,
+        };
         changes.rows.push(Change { table: Table::StateCommitments, key: key::entry(index).to_vec(), value: Some(said.encode_to_vec()) });
     }
     store.write(changes)?;

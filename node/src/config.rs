@@ -21,6 +21,7 @@ use thiserror::Error;
 use crate::storage::log_keys::LogKeyFiles;
 use crate::{
     checkpoint::witnesses::{Witness, WitnessEntry, WitnessError},
+    member::{AddressBook, Member},
     net::tls::TlsFiles,
     outlets::{OutletSettings, PlaintextPolicy},
     payloads::DiskReserve,
@@ -90,8 +91,9 @@ struct NodeConfigFile {
     payload_reserve_mib: Option<u32>,
     /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
     client_connections_max: Option<u64>,
-    /// Every node of the cluster. Names and addresses are read at the first start only. Their number also sets the election timeout (1.1 to
-    /// 1.6 s by default), so give a node that joins later the full list too.
+    /// Every node of the cluster. The first start founds the membership from them. Later, the addresses here replace those of a member
+    /// with the same id and name. Their number also sets the election timeout (1.1 to 1.6 s by default), so give a node that joins later
+    /// the full list too.
     members: Vec<MemberEntry>,
 }
 
@@ -142,6 +144,12 @@ pub struct MemberEntry {
     pub peer_address: String,
     /// `host:port` for clients.
     pub client_address: String,
+}
+
+impl From<&MemberEntry> for Member {
+    fn from(entry: &MemberEntry) -> Self {
+        Self { name: entry.name.clone(), peer_address: entry.peer_address.clone(), client_address: entry.client_address.clone() }
+    }
 }
 
 /// The validated configuration of a node.
@@ -283,6 +291,12 @@ impl Config {
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
         ElectionSlice { position: self.node_id.saturating_sub(1), nodes, timeouts: self.raft_timeouts }
+    }
+
+    /// Returns the addresses of the members.
+    #[must_use]
+    pub fn address_book(&self) -> AddressBook {
+        self.members.iter().map(|member| (member.node_id, Member::from(member))).collect()
     }
 
     /// Returns the members but this node.

@@ -5,6 +5,8 @@ mod log_servers;
 mod query_limiter;
 mod readers;
 mod redundancy;
+mod retention;
+mod vitals;
 mod waiters;
 
 use std::sync::Arc;
@@ -23,13 +25,14 @@ use crate::checkpoint::{gossip::CheckpointGossip, pending::PendingCheckpoints};
 use crate::{
     checkpoint::cosigner::CosignerHandle,
     failure::FailureReporter,
+    health::{DiskProbe, ProgressHistory},
     index::{CommitmentChecker, ConfirmedCommitment},
     metrics::Metrics,
     net::certificates::Certificates,
     outlets::OutletSettings,
     payloads::Payloads,
     raft::{
-        clock_guard::{ClockStatus, ClockVerdict},
+        clock_guard::ClockStatus,
         inbox::Inbox,
         leadership::Leadership,
         peer_client::Peers,
@@ -120,6 +123,10 @@ pub struct NodeContext {
     pub recent_facts: RecentFacts,
     /// When the cluster was last backed up.
     pub last_backup: LastBackup,
+    /// Whether the disk takes writes.
+    pub disk: DiskProbe,
+    /// The recent progress, by which health is judged.
+    pub progress_history: ProgressHistory,
     /// Receives fatal failures.
     pub failures: FailureReporter,
 }
@@ -153,20 +160,5 @@ impl NodeContext {
     #[must_use]
     pub fn has_begun(&self) -> bool {
         self.progress.borrow().tree_size > TreeSize(0)
-    }
-
-    /// Returns why this node accepts no writes, if so. `/readyz`, gRPC health and `proofline_ready` all use this.
-    pub(crate) fn readiness(&self) -> Result<(), &'static str> {
-        use Leadership::{Elected, Here, NoLeader, NoQuorum, Other};
-        if self.clock.borrow().now() == ClockVerdict::Disagrees {
-            return Err("this node's clock differs from the other voters'");
-        }
-        let leadership = *self.leadership.borrow();
-        match leadership {
-            Here | Other(_) if self.has_begun() => Ok(()),
-            Here | Other(_) => Err("the ledger has no genesis entry here yet"),
-            NoQuorum => Err("this node is the leader, but no majority answers it: writes are refused"),
-            NoLeader | Elected => Err("no leader is known"),
-        }
     }
 }

@@ -73,6 +73,14 @@ pub enum NodeError {
     /// The command's input is not acceptable.
     #[error("{0}")]
     Refused(String),
+    /// A restore or its rehearsal is done, without some payloads.
+    #[error("the backup lacks {missing} payloads that the log commits to; everything else is restored")]
+    PayloadsMissing {
+        /// How many.
+        missing: u64,
+        /// What the command prints anyway.
+        report: String,
+    },
     /// Raft did not start.
     #[error("cannot start Raft: {0}")]
     Raft(String),
@@ -109,6 +117,7 @@ impl From<&NodeError> for ExitCode {
             NodeError::SignedTree(SignedTreeError::Damaged { .. } | SignedTreeError::Missing { .. }) => Self::StorageDamaged,
             NodeError::SignedTree(SignedTreeError::File { .. }) => Self::DiskFailed,
             NodeError::Failed(failure) => failure.into(),
+            NodeError::PayloadsMissing { .. } => Self::PayloadsMissing,
             NodeError::Genesis(GenesisError::Other { .. }) => Self::ForeignDataDirectory,
             NodeError::Genesis(GenesisError::NoGenesis | GenesisError::Store(_)) => Self::StorageDamaged,
             NodeError::Apply(_) | NodeError::Recovery(RecoveryError::Apply(_) | RecoveryError::Read(_)) => Self::StorageDamaged,

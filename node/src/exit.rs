@@ -36,6 +36,8 @@ pub enum ExitCode {
     OtherState = 16,
     /// The log was continued without this node, which was thought lost. It must not continue.
     LogEnded = 17,
+    /// A restore has saved what it could, and the backup lacks payloads that the log commits to.
+    PayloadsMissing = 18,
 }
 
 impl From<ExitCode> for process::ExitCode {
@@ -100,7 +102,7 @@ impl From<&Failure> for ExitCode {
             Failure::OtherMap { .. } => Self::OtherMap,
             Failure::OtherState { .. } => Self::OtherState,
             Failure::OtherGenesis { .. } => Self::ForeignDataDirectory,
-            Failure::GenesisRefused { .. } => Self::Generic,
+            Failure::GenesisRefused { .. } | Failure::TaskEnded { .. } => Self::Generic,
         }
     }
 }

@@ -81,6 +81,12 @@ pub enum Failure {
         /// Origin of the successor log.
         successor: String,
     },
+    /// A task that must run for as long as the node does has ended.
+    #[error("the task `{name}` has ended, so this node stops")]
+    TaskEnded {
+        /// Its name.
+        name: &'static str,
+    },
     /// The published tree is not this node's.
     #[error("this node's tree differs from the published one: {reason}")]
     Diverged {

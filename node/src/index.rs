@@ -293,7 +293,7 @@ impl Indexer {
         let (root, work) = work.candidate(at.size, is_urgent, shutdown.clone()).await?;
         let Some(root) = root else { return Ok(work) };
         self.metrics.interval_seconds.set(began.elapsed().as_secs_f64());
-        let said = StateCommitment { size: at.size.0, map_root: root.0.to_vec(), state_digest: at.digest.0.to_vec() };
+        let said = StateCommitment { size: at.size.0, map_root: root.0.to_vec(), state_digest: at.digest.0.to_vec(), clock_unix_ns: 0 };
         match poll::poll_voters(&*self.voters, &said).await {
             PollResult::Shared => (),
             PollResult::Outvoted => return Err(IndexerError::Outvoted { size: at.size, map_root: root, state_digest: at.digest }),

@@ -13,6 +13,7 @@ mod error;
 pub mod exit;
 pub mod failure;
 pub mod genesis;
+pub mod health;
 pub mod index;
 mod member;
 pub mod metrics;

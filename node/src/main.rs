@@ -2,13 +2,15 @@
 
 use std::{
     env,
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, Write as _},
     num::NonZeroUsize,
     os::unix::process::CommandExt as _,
     process::{self, ExitCode as ProcessExitCode},
+    time::Duration,
 };
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use proofline_daemon::{log, panic};
 use proofline_node::{
     cli::{
         arguments::{Cli, Command, RecoverCommand},
@@ -21,7 +23,6 @@ use proofline_node::{
 use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 
 /// What `--version` prints: with the commit, when the build knows it.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
@@ -46,19 +47,18 @@ const DEFAULT_LOG_FILTER: &str = "info,openraft=error,openraft::replication=off"
 /// The maximum number of malloc arenas, which glibc reads at process start.
 const C_ARENAS: &str = "MALLOC_ARENA_MAX";
 
+/// How long an ending process waits for blocking work, which a disk that hangs would hold for ever.
+const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(20);
+
 fn main() -> ProcessExitCode {
     let matches = Cli::command().version(VERSION).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let (filter, filter_error) = match EnvFilter::try_from_env("PROOFLINE_LOG") {
-        Ok(filter) => (filter, None),
-        Err(error) => (EnvFilter::new(DEFAULT_LOG_FILTER), env::var_os("PROOFLINE_LOG").map(|value| (value, error))),
-    };
-    // Log files are searched with grep: use colours only on a terminal, unless `NO_COLOR` is set.
-    let has_colours = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(has_colours).init();
-    if let Some((value, error)) = filter_error {
-        tracing::warn!(?value, %error, "PROOFLINE_LOG is not a valid log filter: using the default");
+    if let Err(error) = log::init(DEFAULT_LOG_FILTER) {
+        log::write_line(&format!("cannot start the log: {error}"));
+        return ExitCode::Generic.into();
     }
+    panic::abort_on_panic();
+
     let code = match cli.command {
         Command::Init { source, bootstrap, start } => {
             let founding = if bootstrap { InitMode::Bootstrap } else { InitMode::Join };
@@ -82,6 +82,7 @@ fn main() -> ProcessExitCode {
         }),
         Command::Recover(RecoverCommand::Rehearse(args)) => exit_code(recover::rehearse(&args).map(print)),
     };
+    log::flush();
     code.into()
 }
 
@@ -101,6 +102,7 @@ fn finish(output: Result<String, NodeError>, config: &Config, start: Option<&Con
     let restored = service::restore_owner(config);
     print(output?);
     restored?;
+    log::flush();
     start.map_or(Ok(()), |source| Err(service::start(source, &config.data_dir)))
 }
 
@@ -113,6 +115,9 @@ fn exit_code(done: Result<(), NodeError>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::Success,
         Err(error) => {
+            if let NodeError::PayloadsMissing { report, .. } = &error {
+                print(report.clone());
+            }
             tracing::error!("{error}");
             ExitCode::from(&error)
         }
@@ -146,11 +151,13 @@ fn run(config: Config) -> Result<(), NodeError> {
 
 fn until_signal(serve: impl AsyncFnOnce(CancellationToken) -> Result<(), NodeError>) -> Result<(), NodeError> {
     let runtime = runtime().map_err(|error| NodeError::Raft(format!("cannot start the runtime: {error}")))?;
-    runtime.block_on(async {
+    let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
         tokio::spawn(cancel_on_signal(shutdown.clone()));
         serve(shutdown).await
-    })
+    });
+    runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
+    ended
 }
 
 /// One processor is left to the apply thread and the Raft log's writer thread.

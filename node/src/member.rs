@@ -1,4 +1,4 @@
-use std::fmt;
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,5 +16,22 @@ pub struct Member {
 impl fmt::Display for Member {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} ({})", self.name, self.peer_address)
+    }
+}
+
+/// The members of this node's configuration. Their addresses replace those of the replicated membership, which never change.
+#[derive(Clone, Debug, Default)]
+pub struct AddressBook(Arc<BTreeMap<u64, Member>>);
+
+impl AddressBook {
+    /// Returns a member with its configured addresses, if the configuration lists it under this id and name.
+    pub(crate) fn locate(&self, node_id: u64, member: &Member) -> Member {
+        self.0.get(&node_id).filter(|configured| configured.name == member.name).unwrap_or(member).clone()
+    }
+}
+
+impl FromIterator<(u64, Member)> for AddressBook {
+    fn from_iter<T: IntoIterator<Item = (u64, Member)>>(members: T) -> Self {
+        Self(Arc::new(members.into_iter().collect()))
     }
 }

@@ -17,8 +17,10 @@ mod maintenance;
 mod put;
 mod repair;
 mod reserve;
+mod retention_clock;
 mod rewrite;
 mod rows;
+mod scrub;
 mod transfer;
 mod vault;
 mod writer;
@@ -34,6 +36,7 @@ pub use self::{
     put::{PutOutcome, VerifiedPayload},
     repair::PayloadRepair,
     reserve::DiskReserve,
+    retention_clock::{RetentionClock, RetentionPause},
     vault::{DecryptedPayload, PayloadTotals, Vault},
     writer::{PayloadWriter, Payloads},
 };

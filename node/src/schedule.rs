@@ -17,6 +17,13 @@ enum Source {
     OnRequest(mpsc::Receiver<Round>),
 }
 
+/// Whether rounds come by themselves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cadence {
+    Periodic,
+    OnRequest,
+}
+
 /// One round of work. It is over when this is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
@@ -41,6 +48,13 @@ impl Schedule {
     pub fn on_request() -> (Self, Trigger) {
         let (requests, received) = mpsc::channel(1);
         (Self(Source::OnRequest(received)), Trigger(requests))
+    }
+
+    pub(crate) fn cadence(&self) -> Cadence {
+        match self.0 {
+            Source::Periodic(_) => Cadence::Periodic,
+            Source::OnRequest(_) => Cadence::OnRequest,
+        }
     }
 
     /// Waits until a round is due. Cancel safe.

@@ -8,13 +8,15 @@ mod join;
 mod node_tls;
 mod parts;
 mod publishing;
+mod upkeep;
 mod watchdog;
 
 use std::sync::Arc;
 
+use proofline_daemon::Supervisor;
 use proofline_proto::v1::Predecessor;
 use tokio::{net::TcpListener, runtime::Runtime, sync::watch, task::JoinHandle};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 pub use self::init::{InitMode, initialise};
 use self::{
@@ -27,16 +29,16 @@ pub use crate::error::NodeError;
 use crate::{
     api::listeners,
     checkpoint::pending::PendingCheckpoints,
-    checkpoint::{divergence_record, gossip, publisher::Publisher, witnesses::Witnesses},
+    checkpoint::{divergence_record, publisher::Publisher, witnesses::Witnesses},
     config::Config,
     context::{ApplyWaiters, ForwardLimiter, LogServers, NodeContext, QueryLimiter, RecentReaderCache},
-    failure::{self, FailureReporter, FailureWatch},
+    failure::{self, Failure, FailureReporter, FailureWatch},
     genesis,
+    health::{DiskProbe, ProgressHistory},
     index::{CommitmentChecker, ConfirmedCommitment, Indexer},
     metrics::Metrics,
     net::certificates::Certificates,
-    outlets::OutletDispatcher,
-    payloads::{PayloadRepair, PayloadWriter, Payloads, Vault, VaultError},
+    payloads::{PayloadWriter, Payloads, Vault, VaultError},
     raft::{
         clock_guard::{self, ClockStatus, WallClock},
         elections::{self, LeaderLiveness, LeaderSilence},
@@ -47,7 +49,7 @@ use crate::{
         peer_monitor::{self, ProbeRound},
         proposer::{self, ProposalGates},
         published::{LatestCheckpoint, watch_published},
-        replica::{ApplyFeed, Raft, StateMachine, compact_log, raft_config, recover},
+        replica::{ApplyFeed, Raft, StateMachine, raft_config, recover},
         transport::{GatedNetwork, PeerNetwork},
     },
     schedule::Schedule,
@@ -59,12 +61,7 @@ use crate::{
         state::StateStore,
     },
 };
-use crate::{
-    member::Member,
-    raft::replica::TallyHandle,
-    storage::log_keys::LogKeys,
-    succession::{copies, planned, superseded},
-};
+use crate::{member::Member, raft::replica::TallyHandle, storage::log_keys::LogKeys, succession::superseded};
 
 /// Serves until `shutdown`, or until a fatal failure. `commit` is the git commit of this build.
 ///
@@ -188,6 +185,11 @@ impl Storage {
     /// Aborts the start of a node that was declared lost. `losses` is what the members in its configuration reported.
     async fn unless_superseded(self, config: &Config, secure: &NodeTls, mut losses: Vec<Predecessor>) -> Result<Self, NodeError> {
         let membership = self.state.view().position().unwrap_or_default().membership;
+        let addresses = config.address_book();
+        for (node, member) in membership.nodes().filter(|(id, member)| addresses.locate(**id, member) != **member) {
+            tracing::info!(node, was = %member, now = %addresses.locate(*node, member), "the configuration gives a member other addresses");
+        }
+
         let later = membership.nodes().filter(|(id, _)| **id != config.node_id && config.members.iter().all(|it| it.node_id != **id));
         losses.extend(secure.losses(later.map(|(_, member)| member.clone()).collect()).await);
         let Err(failure) = superseded::check(&*self.state.view(), &losses) else { return Ok(self) };
@@ -204,7 +206,8 @@ impl Storage {
         let raft_config = raft_config(&config.genesis.origin, config.election_slice(), config.snapshot_entries)
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         let raft_leads = LeaderLiveness::new(config.raft_timeouts);
-        let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
+        let network =
+            PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone()).with_addresses(config.address_book());
         let network = GatedNetwork { network, unsynced: journal.unsynced(), vote: journal.vote() };
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)
             .await
@@ -296,7 +299,8 @@ impl Node {
         let silence = LeaderSilence::default();
         let (confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let (answering, answers) = watch::channel(());
-        let peers = Peers::new(config.node_id, raft.clone(), secure.transport.clone(), directories.clone(), silence.clone());
+        let peers = Peers::new(config.node_id, raft.clone(), secure.transport.clone(), directories.clone(), silence.clone())
+            .with_addresses(config.address_book());
         let cosigner = cosigner(&config, &state, &progress, &confirmed, signed, &failures);
         let (cosigner, cosigning) = cosigner.start();
         let (checker, questions) = CommitmentChecker::new(progress.clone());
@@ -339,6 +343,8 @@ impl Node {
             log_servers: LogServers::default(),
             recent_facts: applies.facts.clone(),
             last_backup: LastBackup::open(&config.data_dir),
+            disk: DiskProbe::default(),
+            progress_history: ProgressHistory::default(),
             failures: failures.clone(),
         };
 
@@ -383,51 +389,35 @@ impl Node {
             threads,
         } = self;
         let (clients, core) = (CancellationToken::new(), CancellationToken::new());
-        let tasks = TaskTracker::new();
-        tasks.spawn(cosigning);
+        let reporter = failures.clone();
+        let tasks = Supervisor::new(core.clone(), move |name| reporter.report(Failure::TaskEnded { name }));
+
         let is_handing_over = standing.begin(&config, &context, raft_leads, &tasks, &core);
         let gates = ProposalGates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
-        let proposing = tasks.spawn(proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
-        tasks.spawn(indexer.run(core.clone()));
-        tasks.spawn(publisher.run(core.clone()));
+        let proposing = tasks.spawn_graceful("proposer", proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
+        tasks.spawn_finite(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
+
+        tasks.spawn("health monitor", context.clone().monitor_health(publisher.schedule.cadence()));
+        tasks.spawn_graceful("cosigner", cosigning);
+        tasks.spawn_graceful("indexer", indexer.run(core.clone()));
+        tasks.spawn_graceful("publisher", publisher.run(core.clone()));
         if let Some(driver) = driver {
-            tasks.spawn(core.clone().run_until_cancelled_owned(driver.run(context.clone())));
+            tasks.spawn_finite(driver.run(context.clone()));
         }
-        tasks.spawn(OutletDispatcher::of(&config, &context).run(core.clone()));
-        tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
-        tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
-        tasks.spawn(gossip::run(context.gossip(), core.clone()));
-        tasks.spawn(context.recent_facts.clone().keep_saved(config.data_dir.clone(), core.clone()));
-        tasks.spawn(context.certificates.clone().keep(core.clone()));
-        let vault = Arc::clone(context.payloads.vault());
-        let has_room = move || vault.available_bytes().is_ok_and(|bytes| bytes > 0);
-        let tidying = compact_log(context.raft.clone(), log, context.state.clone(), config.snapshot_entries, has_room);
-        tasks.spawn(core.clone().run_until_cancelled_owned(tidying));
-        tasks.spawn(core.clone().run_until_cancelled_owned(planned::keep_tally(context.clone(), tallying)));
-        tasks.spawn(core.clone().run_until_cancelled_owned(planned::maintain_ended_logs(context.clone())));
-        tasks.spawn(core.clone().run_until_cancelled_owned(planned::sweep(context.clone())));
-        tasks.spawn(core.clone().run_until_cancelled_owned(copies::fetch_ended_logs(context.clone())));
-        tasks.spawn(core.clone().run_until_cancelled_owned(copies::share_last_backup(context.clone())));
-        tasks.spawn(core.clone().run_until_cancelled_owned(context.clone().add_pending_members()));
+        let watching = watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone());
+        tasks.spawn_graceful("checkpoint watcher", watching);
+
+        upkeep::start(&tasks, &config, &context, log, tallying, &core);
         if let Some(transport) = secure.as_client() {
-            tasks.spawn(core.clone().run_until_cancelled_owned(superseded::watch(context.clone(), transport)));
+            tasks.spawn("loss watcher", superseded::watch(context.clone(), transport));
         }
-        tasks.spawn(watchdog::raft(context.raft.clone(), failures.clone(), core.clone()));
-        tasks.spawn(watchdog::damage(context.state.damage(), failures.clone(), core.clone()));
-        tasks.spawn(context.payloads.clone().follow(context.progress.clone(), core.clone()));
-        let (payloads, peers, state) = (context.payloads.clone(), context.peers.clone(), context.state.clone());
-        tasks.spawn(PayloadRepair { payloads, peers, state, failures: failures.clone() }.run(core.clone()));
-        let listening = [
-            tokio::spawn(listeners::serve_clients(
-                sockets.clients,
-                secure.clients,
-                context.clone(),
-                config.client_connections,
-                clients.clone(),
-            )?),
-            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, crate::api::http::routes(context.clone()), clients.clone())?),
-        ];
-        let between = tokio::spawn(listeners::serve_peers(sockets.peers, secure.peers, &context, core.clone())?);
+
+        let for_clients =
+            listeners::serve_clients(sockets.clients, secure.clients, context.clone(), config.client_connections, clients.clone())?;
+        let for_tiles = listeners::serve_tiles(sockets.tiles, secure.tiles, crate::api::http::routes(context.clone()), clients.clone())?;
+        let listeners = tasks.until(clients.clone());
+        let listening = [listeners.spawn_graceful("client listener", for_clients), listeners.spawn_graceful("tile listener", for_tiles)];
+        let between = tasks.spawn_graceful("peer listener", listeners::serve_peers(sockets.peers, secure.peers, &context, core.clone())?);
         tracing::info!(node = config.node_id, origin = %context.origin, clients = %config.client_listen, "serving");
 
         let ended = tokio::select! {
@@ -462,28 +452,44 @@ impl LeadershipChannels {
         config: &Config,
         context: &NodeContext,
         raft_leads: LeaderLiveness,
-        tasks: &TaskTracker,
+        tasks: &Supervisor,
         core: &CancellationToken,
     ) -> watch::Sender<bool> {
         let Self { leadership, reading, rounds, silence } = self;
         let (handover, is_handing_over) = watch::channel(false);
-        tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, (silence.clone(), is_handing_over), leadership, core.clone()));
+        tasks.spawn_graceful(
+            "leadership",
+            leadership::follow(context.raft.clone(), config.node_id, (silence.clone(), is_handing_over), leadership, core.clone()),
+        );
         let (progress, history) = (context.progress.clone(), context.history.clone());
-        tasks.spawn(peer_monitor::probe_peers(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
-        tasks.spawn(clock_guard::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
+        tasks.spawn_graceful(
+            "peer monitor",
+            peer_monitor::probe_peers(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()),
+        );
+        tasks.spawn_graceful(
+            "clock guard",
+            clock_guard::guard(context.peers.clone(), context.neighbours.clone(), context.progress.clone(), reading, core.clone()),
+        );
         let (aside, stands_aside) = watch::channel(false);
-        tasks.spawn(clock_guard::step_down_on_skew(context.raft.clone(), aside, context.clock.clone(), core.clone()));
-        tasks.spawn(raft_leads.poll_raft(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
+        tasks
+            .spawn_graceful("clock skew", clock_guard::step_down_on_skew(context.raft.clone(), aside, context.clock.clone(), core.clone()));
+        tasks.spawn_graceful(
+            "leader liveness",
+            raft_leads.poll_raft(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()),
+        );
         let (slice, electors) = (config.election_slice(), context.peers.clone());
-        tasks.spawn(elections::run_election_timer(
-            context.raft.clone(),
-            electors,
-            slice,
-            elections::random_jitter,
-            stands_aside,
-            silence,
-            core.clone(),
-        ));
+        tasks.spawn_graceful(
+            "election timer",
+            elections::run_election_timer(
+                context.raft.clone(),
+                electors,
+                slice,
+                elections::random_jitter,
+                stands_aside,
+                silence,
+                core.clone(),
+            ),
+        );
         handover
     }
 }
@@ -512,13 +518,14 @@ struct ShutdownHandles {
     listening: [JoinHandle<()>; 2],
     proposing: JoinHandle<()>,
     between: JoinHandle<()>,
-    tasks: TaskTracker,
+    tasks: Supervisor,
     context: NodeContext,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
 /// Timeout for draining connections and tasks.
 const DRAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+const RAFT_SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 async fn stop(handles: ShutdownHandles) {
     let ShutdownHandles { clients, core, listening, proposing, between, tasks, context, threads } = handles;
@@ -528,13 +535,12 @@ async fn stop(handles: ShutdownHandles) {
     }
     core.cancel();
     join_or_abort(proposing).await;
-    // An error here means that Raft had stopped already.
-    drop(context.raft.shutdown().await);
+    // An error means that Raft had stopped already, and a timeout that the disk hangs.
+    drop(tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, context.raft.shutdown()).await);
     context.state.view().stop_sweeping();
     join_or_abort(between).await;
-    tasks.close();
     drop(context);
-    drop(tokio::time::timeout(DRAIN_TIMEOUT, tasks.wait()).await);
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, tasks.join()).await);
     join(threads).await;
 }
 

@@ -29,6 +29,11 @@ impl TestClock {
     pub fn advance(&self, by: Duration) {
         *self.skipped.lock().unwrap_or_else(PoisonError::into_inner) += by;
     }
+
+    /// Takes back some of what the clock was moved ahead by.
+    pub fn rewind(&self, by: Duration) {
+        *self.skipped.lock().unwrap_or_else(PoisonError::into_inner) -= by;
+    }
 }
 
 /// Returns how far a test has moved this thread's clock ahead: zero in a program.
@@ -69,6 +74,12 @@ pub fn now() -> SystemTime {
 #[must_use]
 pub fn now_unix_ns() -> u64 {
     unix_ns_after(Duration::ZERO)
+}
+
+/// Converts a time to nanoseconds since the Unix epoch. Saturates there, and in the year 2554.
+#[must_use]
+pub fn to_unix_ns(time: SystemTime) -> u64 {
+    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Returns the time `delay` from now in nanoseconds since the Unix epoch. Saturates in the year 2554.

@@ -13,6 +13,8 @@ pub mod clock;
 pub mod console;
 pub mod content;
 pub mod cut;
+#[doc(hidden)]
+pub mod host;
 pub mod logs;
 mod operator_decision;
 mod passkey;

@@ -92,6 +92,53 @@ impl crate::v1::Predecessor {
     }
 }
 
+impl crate::v1::MisdatedStretch {
+    /// Returns what all repairs of a ledger's time say about one of its logs; `None` if every entry of it is dated rightly.
+    pub fn of_log(log: u32, repairs: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let later = repairs.into_iter().filter(|repair| repair.log >= log);
+        later.reduce(|one, other| Self {
+            log: one.log.min(other.log),
+            after_unix_ns: one.after_unix_ns.min(other.after_unix_ns),
+            until_unix_ns: one.until_unix_ns.min(other.until_unix_ns),
+        })
+    }
+
+    /// Returns the latest true time of an entry with this commit time.
+    #[must_use]
+    pub fn latest(&self, committed_unix_ns: u64) -> u64 {
+        if committed_unix_ns > self.after_unix_ns { self.until_unix_ns } else { committed_unix_ns }
+    }
+
+    /// Returns the commit times to ask for, so that the result has every entry that may be of a period. 0 is no bound.
+    #[must_use]
+    pub fn widen(&self, from_unix_ns: u64, to_unix_ns: u64) -> (u64, u64) {
+        let from = if from_unix_ns > self.until_unix_ns { u64::MAX } else { from_unix_ns.min(self.after_unix_ns.saturating_add(1)) };
+        (from, if to_unix_ns > self.after_unix_ns { 0 } else { to_unix_ns })
+    }
+}
+
+impl crate::v1::LineageQuestion {
+    /// Returns the query for a log that may have a misdated stretch.
+    #[must_use]
+    pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
+        if let Some(misdated) = misdated {
+            (self.from_unix_ns, self.to_unix_ns) = misdated.widen(self.from_unix_ns, self.to_unix_ns);
+        }
+        self
+    }
+}
+
+impl crate::v1::TenantQuery {
+    /// Returns the query for a log that may have a misdated stretch.
+    #[must_use]
+    pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
+        if let Some(misdated) = misdated {
+            (self.from_unix_ns, self.to_unix_ns) = misdated.widen(self.from_unix_ns, self.to_unix_ns);
+        }
+        self
+    }
+}
+
 impl crate::v1::Loss {
     /// Returns the indexes of the entries that are known to be lost.
     #[must_use]

@@ -456,7 +456,7 @@ reasons! {
     ///
     /// Code: FAILED_PRECONDITION. Retry: not for clients: this is between nodes, and has no effect.
     CheckpointNotCosigned = "CHECKPOINT_NOT_COSIGNED",
-    /// The called node refuses to cosign: its own log differs, or the newest entry is dated ahead of its clock.
+    /// The called node refuses to cosign: its own log differs. Up to release 0.3.0, also if the newest entry is ahead of its clock.
     ///
     /// Code: FAILED_PRECONDITION. Retry: not for clients: this is between nodes, and has no effect.
     NotCosigned = "NOT_COSIGNED",

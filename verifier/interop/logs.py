@@ -55,6 +55,7 @@ class LogEnd:
     tree: Anchor
     lost_entries: int = 0
     map_root: bytes | None = None
+    misdated: tuple[int, int] | None = None
 
     @property
     def size(self) -> int:
@@ -84,6 +85,8 @@ class LedgerPolicy:
                 case ["#proofline-ended", vkey, size, root, "lost", lost, map_root]:
                     end = self.add_end(vkey, size, root)
                     end.lost_entries, end.map_root = parse_size(lost), parse_hash(map_root)
+                case ["#proofline-ended", vkey, size, root, "misdated", after, until]:
+                    self.add_end(vkey, size, root).misdated = parse_size(after), parse_size(until)
                 case ["#proofline-former" | "#proofline-prefix" | "#proofline-ended", *_]:
                     raise ValueError(f"malformed or misplaced policy line: {' '.join(line)}")
 
@@ -128,6 +131,21 @@ class LogCheckpoint(Checkpoint):
         """The latest time of a cosignature that the policy verifies, or 0."""
         blobs = (self.lines.get((key.name, key.id)) for key in self.ledger_policy.policy.witnesses.values())
         return max((int.from_bytes(blob[:8], "big") for blob in blobs if blob), default=0) * 10**9
+
+    def widen(self, from_unix_ns: int, to_unix_ns: int) -> tuple[int, int]:
+        """Returns the times that apply to this log (section 21.8)."""
+        ends = sorted(self.ledger_policy.ends_of(self.ledger).items())
+        repairs = [end.misdated for number, end in ends if number >= self.number and end.misdated]
+        if not repairs:
+            return from_unix_ns, to_unix_ns
+        after, until = min(after for after, _ in repairs), min(until for _, until in repairs)
+        return 2**64 - 1 if from_unix_ns > until else min(from_unix_ns, after + 1), 0 if to_unix_ns > after else to_unix_ns
+
+    def predates(self, committed_unix_ns: int) -> bool:
+        """Returns whether most cosignatures are more than 300 s older than a commit time."""
+        blobs = (self.lines.get((key.name, key.id)) for key in self.ledger_policy.policy.witnesses.values())
+        times = [int.from_bytes(blob[:8], "big") for blob in blobs if blob]
+        return 2 * sum(time + 300 < committed_unix_ns // 10**9 for time in times) > len(times)
 
     def check_log(self, policy: Policy) -> Any:
         if self.end:
@@ -206,6 +224,9 @@ def check_succession(checkpoint: LogCheckpoint, genesis: Message) -> None:
         named != (end.key.name, end.tree.size, end.tree.root) or predecessor["log_public_key"] != end.key.public
     ):
         raise Wrong("genesis", "the predecessor is not the ended log of the policy")
+    stretch = predecessor["misdated"]
+    if end and end.misdated != (stretch and (stretch["after_unix_ns"], stretch["until_unix_ns"])):
+        raise Wrong("genesis", "the policy names another misdated stretch")
     if named != note_tree(predecessor["checkpoint"]):
         raise Wrong("genesis", "the predecessor differs from its checkpoint")
     if predecessor["order"] is None or genesis["grants"]:

@@ -97,12 +97,14 @@ class Record:
         """Returns `L .. U-1`."""
         query = self.query
         low, high = query["from_index"], query["to_index"] or INFINITE
-        for index, entry in self.entries.items():
-            time = entry.core["committed_unix_ns"]
-            if index < query["from_index"] or time < query["from_unix_ns"]:
-                low = max(low, index + 1)
-            elif 0 < query["to_unix_ns"] <= time:
-                high = min(high, index)
+        for log in self.logs:
+            from_unix_ns, to_unix_ns = log.pages.checkpoint.widen(query["from_unix_ns"], query["to_unix_ns"])
+            for index, entry in log.pages.entries.items():
+                time = entry.core["committed_unix_ns"]
+                if index < query["from_index"] or time < from_unix_ns:
+                    low = max(low, index + 1)
+                elif 0 < to_unix_ns <= time:
+                    high = min(high, index)
         return range(low, max(low, high))
 
     def kind_window(self, kind: Kind) -> range:

@@ -162,6 +162,9 @@ def coverage_gaps(record: Record, newest: LogCheckpoint, scope: Message) -> Iter
         if not log.has_unkeyed_whole(period):
             unkeyed = overlap(log.unkeyed, period)
             yield f"entries {unkeyed.start} to {unkeyed.stop - 1} carry no keys and are not all in the file"
+    after = record.entries.get(period.stop) if record.query["to_unix_ns"] and period.stop >= newest.first else None
+    if after and newest.predates(after.core["committed_unix_ns"]):
+        yield f"entry {period.stop} is dated after its checkpoint"
     losses = {end.size for end in ends.values() if end.lost_entries}
     losses |= {size for log in record.logs if (size := lost_before(log.pages.registry.genesis)) is not None}
     reported = {report["log"] for report in scope["loss_reports"]}

@@ -99,13 +99,15 @@ pub type WatchedSession = (String, String);
 #[derive(Clone, Debug, Default)]
 pub struct WatchCoverage {
     sessions: BTreeMap<WatchedSession, Vec<WatchInterval>>,
+    newest_index: u64,
     newest_unix_ns: u64,
 }
 
 impl WatchCoverage {
     /// Reads the next entry of the log.
     pub fn add(&mut self, entry: &LogEntry) {
-        self.newest_unix_ns = self.newest_unix_ns.max(entry.committed_unix_ns);
+        // By index, because time may fall at a repair.
+        (self.newest_index, self.newest_unix_ns) = (self.newest_index, self.newest_unix_ns).max((entry.index.0, entry.committed_unix_ns));
         let (Some(place), Some(event)) = (&entry.session, &entry.event) else { return };
         let Some(Body::Annotation(annotation)) = &event.body else { return };
         let Some(watch) = Watch::from_annotation(annotation) else { return };

@@ -22,6 +22,7 @@ impl Policy {
             return None;
         }
         let key = VerifierKey::new(KeyName::parse(&next.successor_origin).ok()?, SignatureType::Ed25519, &next.log_public_key).ok()?;
-        Some(self.clone().with_successor(EndedLog::new(last.log_key.clone(), last.to_checkpoint()).ok()?, key))
+        let ended = EndedLog::new(last.log_key.clone(), last.to_checkpoint()).ok()?.with_misdated(next.misdated);
+        Some(self.clone().with_successor(ended, key))
     }
 }

@@ -169,6 +169,19 @@ impl VerifiedCheckpoint {
         logs::log_of(self.size.0)
     }
 
+    /// Returns which entries of the log are misdated, according to the policy.
+    pub(crate) fn misdated(&self) -> Option<proofline_proto::v1::MisdatedStretch> {
+        self.end?.misdated()
+    }
+
+    /// Returns whether most cosigners had signed well before a commit time. An entry with that time is misdated, so it proves no time.
+    pub(crate) fn predates(&self, committed_unix_ns: u64) -> bool {
+        const SKEW_MAX_S: u64 = 300;
+        let earlier =
+            self.cosigners.iter().filter(|cosigner| cosigner.unix_s.saturating_add(SKEW_MAX_S) < committed_unix_ns / 1_000_000_000);
+        2 * earlier.count() > self.cosigners.len()
+    }
+
     /// Returns origin, size and root.
     #[must_use]
     pub fn to_checkpoint(&self) -> Checkpoint {
@@ -299,7 +312,7 @@ impl UnverifiedCheckpoint {
 
     pub(crate) fn verified(self, policy: &Policy, log_key: VerifierKey, cosigners: Vec<Cosigner>) -> VerifiedCheckpoint {
         let Checkpoint { origin, size, root } = self.checkpoint;
-        VerifiedCheckpoint { end: policy.ended(&origin).map(EndedLog::end), origin, size, root, log_key, cosigners }
+        VerifiedCheckpoint { end: policy.ended(&origin).map(|ended| policy.end_of(ended)), origin, size, root, log_key, cosigners }
     }
 }
 

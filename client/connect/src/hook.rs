@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use proofline_http::{Destination, Roots};
 use proofline_proto::shell::quote;
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt as _, process::Command};
@@ -167,11 +168,9 @@ async fn run_command(command: &str, input: &Value) -> Result<Value> {
 }
 
 async fn request(url: &str, authorization: Option<&str>, body: Option<&Value>) -> Result<Value> {
-    // There may be one already.
-    drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
+    let client =
+        proofline_http::client_builder(Destination::Internal, Roots::for_url(url))?.timeout(Duration::from_secs(TIMEOUT_S)).build()?;
     let url = reqwest::Url::parse(url).context("the relay's address is not a URL: expected http://HOST:PORT")?;
-    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).timeout(Duration::from_secs(TIMEOUT_S));
-    let client = if url.scheme() == "https" { client } else { client.tls_certs_only([]) }.build()?;
     let origin = url.origin().ascii_serialization();
     let request = body.map_or_else(|| client.get(url.clone()), |body| client.post(url.clone()).json(body));
     let request = authorization.into_iter().fold(request, |request, header| request.header("Authorization", header));

@@ -2,16 +2,15 @@
 
 mod passkey;
 
-use std::{
-    fs,
-    sync::Mutex,
-    time::{Duration, SystemTime},
-};
+use std::{fs, sync::Mutex, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use maud::{Markup, html};
 use proofline_client::{Signatory, is_locked, read_key_with, sign_command};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    clock,
+    v1::{self, command::Action},
+};
 use proofline_verifier::{command_authority, decode_canonical};
 use proofline_views::{
     Listing, approval,
@@ -87,7 +86,7 @@ pub(crate) fn form(at: &RequestContext, action: Option<&Action>, extra: Markup, 
 
 /// Returns the link to the signing page for a form's command.
 pub(crate) async fn passkey_link(at: &RequestContext) -> Result<String> {
-    passkey::link(at, &names::private_action(action(&at.query)?, at.connection()).await?).await.context("nothing was signed")
+    passkey::link(at, &names::private_action(action(&at.query, now_ns())?, at.connection()).await?).await.context("nothing was signed")
 }
 
 /// Submits the command that the signing page has sent back. Returns the page that shows the result.
@@ -144,15 +143,16 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
         }
         return Ok(command);
     }
-    let (action, by) = (names::private_action(action(&at.query)?, at.connection()).await?, signatory(at).await?);
+    let now = at.connection().ledger_time().await;
+    let (action, by) = (names::private_action(action(&at.query, clock::to_unix_ns(now))?, at.connection()).await?, signatory(at).await?);
     check_approvers(at, &action, vec![by.operator_id.clone()]).await?;
     let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
     let logs = at.connection().client.learn_logs().await?;
-    CommandFile::new(sign_command(logs.newest_origin(), action, SystemTime::now() + life, &[by])?)
+    CommandFile::new(sign_command(logs.newest_origin(), action, now + life, &[by])?)
 }
 
 /// Completes a form's command with the user's input.
-fn action(form: &QueryParams) -> Result<Action> {
+fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
     let command: v1::Command = decode_canonical("Command", &hex::decode(form.needed("command")?)?)?;
     let reason = form.text("reason").trim().to_owned();
     ensure!(!reason.is_empty(), "give a reason");
@@ -176,7 +176,7 @@ fn action(form: &QueryParams) -> Result<Action> {
                 "deny" => v1::Verdict::Deny,
                 _ => bail!("choose whether to approve or to deny"),
             };
-            let expires_unix_ns = now_ns() + ANSWER_HOLDS_MINUTES * 60 * SECOND_NS;
+            let expires_unix_ns = now_unix_ns + ANSWER_HOLDS_MINUTES * 60 * SECOND_NS;
             Action::ResolveApproval(v1::ResolveApproval { reason, verdict: verdict.into(), expires_unix_ns, ..it })
         }
         _ => bail!("the console makes no such command"),

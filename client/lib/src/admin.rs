@@ -4,6 +4,7 @@ pub(crate) mod command;
 pub(crate) mod genesis;
 pub(crate) mod key;
 pub(crate) mod membership;
+mod time;
 
 pub use command::{CommandError, CommandReceipt, Signatory, sign_command};
 pub use genesis::{GenesisPolicyError, policy_of};

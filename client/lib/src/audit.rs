@@ -20,7 +20,9 @@ pub(crate) mod verified_entry;
 pub(crate) mod verified_reader;
 
 pub use audit_export::{AuditExport, AuditRequest};
-pub use backup::{Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError, PayloadBackupError, PayloadBackupReport};
+pub use backup::{
+    Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError, PayloadBackupCheck, PayloadBackupError, PayloadBackupReport,
+};
 pub use checkpoint_store::{Comparison, HeldCheckpoints, HeldError};
 pub use entries::{EntryReader, EntryRun, ReadMode};
 pub use evidence_export::{EvidenceRequest, ExportReport};

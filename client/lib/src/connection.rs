@@ -13,7 +13,6 @@ pub(crate) mod renewal;
 pub(crate) mod retry;
 pub(crate) mod slow_call;
 pub(crate) mod transport;
-pub(crate) mod web_proxy;
 
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};
@@ -22,9 +21,9 @@ pub use fault::Fault;
 pub use followed_policy::FollowedPolicy;
 pub use known_logs::KnownLogs;
 pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
+pub use proofline_proto::host::is_this_machine as bypasses_web_proxy;
 pub use refusal::Refusal;
 pub use renewal::{PublishedCertificates, RenewedCertificate};
 pub use retry::{CallError, RetryPolicy};
 pub use slow_call::SlowCall;
 pub use transport::TlsError;
-pub use web_proxy::bypasses_web_proxy;

@@ -11,7 +11,7 @@ use proofline_client::{Client, IfExists, write_file};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{IssuanceRecord, JoinRequest, RootStore, new_passphrase, passphrase};
+use crate::{IssuanceRecord, JoinRequest, RootStore, new_passphrase, parse_host, passphrase};
 
 const DAY_S: i64 = 86_400;
 
@@ -43,12 +43,18 @@ pub enum CaCommand {
         #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
         roots: PathBuf,
     },
-    /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster. Needs a profile whose certificate has the role operator
-    #[command(after_help = "Examples:\n  proofline ca renew\n  proofline ca renew --out renewed")]
+    /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster. Needs a profile whose certificate has
+    /// the role operator
+    #[command(
+        after_help = "Examples:\n  proofline ca renew\n  proofline ca renew --out renewed\n  proofline ca renew --alias node-1=ledger.example --alias node-2=ledger.example"
+    )]
     Renew {
         /// Renew certificates that expire within this many days
         #[arg(long, default_value_t = 30, value_name = "DAYS")]
         ending_within: u32,
+        /// Also renew this node's certificates now, with one more host name or address: a load balancer's, or its new one; repeatable
+        #[arg(long = "alias", value_name = "NODE=HOST", value_parser = node_and_host)]
+        aliases: Vec<(String, String)>,
         /// Also write the certificates into this directory, for holders whose own have expired; then no node has to respond
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
@@ -157,8 +163,11 @@ impl CaCommand {
                     report(CaStep::Signed { request: path.display().to_string(), name: request.name, summary, fingerprint });
                 }
             }
-            Self::Renew { ending_within, out, days, roots } => {
+            Self::Renew { ending_within, aliases, out, days, roots } => {
                 let (client, keeper) = (connect()?, open(&roots)?);
+                for (node, host) in aliases {
+                    report(CaStep::Renewed { spiffe_id: keeper.add_alias(&node, &host, days)?.spiffe_id });
+                }
                 keeper.renew(ending_within, days)?.into_iter().for_each(|it| report(CaStep::Renewed { spiffe_id: it.spiffe_id }));
                 distribute(&client, &keeper, out.as_deref(), report).await?;
             }
@@ -170,6 +179,11 @@ impl CaCommand {
         }
         Ok(())
     }
+}
+
+fn node_and_host(text: &str) -> Result<(String, String)> {
+    let (node, host) = text.split_once('=').context("write NODE=HOST, such as node-1=ledger.example")?;
+    Ok((node.to_owned(), parse_host(host)?))
 }
 
 fn describe(issue: IssuanceRecord) -> CaStep {

@@ -16,6 +16,6 @@ pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, wr
 pub use ca_commands::{CaCommand, CaStep};
 pub use fingerprint::Fingerprint;
 pub use passphrase::{new_passphrase, passphrase, read_key};
-pub use request::{Certificates, JoinRequest, KeyFiles, PublicKeys, RequestedIdentity, Role, SigningRole};
+pub use request::{Certificates, JoinRequest, KeyFiles, PublicKeys, RequestedIdentity, Role, SigningRole, parse_host};
 pub use response::{JoinResponse, Member, NodePlacement};
 pub use root_store::{CertificateRenewal, IssuanceRecord, RootStore};

@@ -75,6 +75,9 @@ pub enum RequestedIdentity {
     Node {
         /// Name or address by which others reach it.
         host: String,
+        /// More names or addresses under which clients reach it, such as a load balancer's.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        aliases: Vec<String>,
         /// Port for the other nodes.
         peer_port: u16,
         /// Port for clients.
@@ -270,11 +273,28 @@ impl JoinRequest {
                 let of = if agents == &["*"] { "all agents".to_owned() } else { agents.join(", ") };
                 format!("{} of {}, {}, {of}", if *relay { "relay" } else { "collector" }, shown(tenant), vantages.join(" and "))
             }
-            RequestedIdentity::Node { host, peer_port, client_port, .. } => format!("node at {host}, ports {peer_port} and {client_port}"),
+            RequestedIdentity::Node { host, aliases, peer_port, client_port, .. } => {
+                let also = if aliases.is_empty() { String::new() } else { format!(", also named {}", aliases.join(" and ")) };
+                format!("node at {host}, ports {peer_port} and {client_port}{also}")
+            }
         }
     }
 }
 
 fn shown(tenant: &str) -> String {
     if tenant == "*" { "every tenant".to_owned() } else { format!("tenant {tenant}") }
+}
+
+/// Reads a host name or an address, without the brackets of IPv6.
+///
+/// # Errors
+/// When no certificate could name it.
+pub fn parse_host(text: &str) -> Result<String> {
+    let host = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let is_name = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    ensure!(
+        is_name || host.parse::<std::net::IpAddr>().is_ok(),
+        "{text:?} is not a host name or an address: give it without a scheme or a port"
+    );
+    Ok(host.to_owned())
 }

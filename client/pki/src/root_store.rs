@@ -167,9 +167,8 @@ impl RootStore {
     fn certify(&self, request: &JoinRequest, days: u32) -> Result<Certificates> {
         let (spiffe_id, validity) = (self.spiffe_id(request), Validity::days(days));
         let (hosts, uses) = match &request.wants {
-            RequestedIdentity::Node { host, .. } | RequestedIdentity::Person { serves_at: Some(host), .. } => {
-                (vec![host.clone()], CertificateUsage::Both)
-            }
+            RequestedIdentity::Node { host, aliases, .. } => ([std::slice::from_ref(host), aliases].concat(), CertificateUsage::Both),
+            RequestedIdentity::Person { serves_at: Some(host), .. } => (vec![host.clone()], CertificateUsage::Both),
             RequestedIdentity::Person { .. } | RequestedIdentity::Collector { .. } => (Vec::new(), CertificateUsage::Client),
         };
         let peer = match (&request.wants, &request.keys.peer) {
@@ -234,15 +233,32 @@ impl RootStore {
     pub fn renew(&self, ending_within_days: u32, days: u32) -> Result<Vec<CertificateRenewal>> {
         let until = (OffsetDateTime::now_utc() + Duration::days(ending_within_days.into())).unix_timestamp();
         let ending = self.issued()?.into_iter().filter(|issue| !issue.removed && issue.not_after_unix_s <= until);
-        let renew = |issue: IssuanceRecord| {
-            let certificates = self.certify(&issue.request, days)?;
-            self.record_issuance(&issue.request, days)?;
-            let pem: Vec<String> = [Some(certificates.client), certificates.peer].into_iter().flatten().collect();
-            let path = self.issue_file(&issue.request).with_extension("pem");
-            write_file(&path, pem.concat().as_bytes(), IfExists::Replaced).with_context(|| path.display().to_string())?;
-            Ok(CertificateRenewal { spiffe_id: issue.spiffe_id, pem })
-        };
-        ending.map(renew).collect()
+        ending.map(|issue| self.reissue(issue, days)).collect()
+    }
+
+    /// Issues a node's certificates again, with one more host name or address. Later renewals keep it.
+    ///
+    /// # Errors
+    /// When these roots signed for no such node, or a record cannot be read or written.
+    pub fn add_alias(&self, node: &str, alias: &str, days: u32) -> Result<CertificateRenewal> {
+        for mut issue in self.issued()?.into_iter().filter(|issue| !issue.removed && issue.name == node) {
+            let RequestedIdentity::Node { aliases, .. } = &mut issue.request.wants else { continue };
+            if aliases.iter().all(|known| known != alias) {
+                aliases.push(alias.to_owned());
+            }
+            return self.reissue(issue, days);
+        }
+        bail!("these roots signed for no node named {node:?}: see `proofline ca list`")
+    }
+
+    fn reissue(&self, issue: IssuanceRecord, days: u32) -> Result<CertificateRenewal> {
+        let certificates = self.certify(&issue.request, days)?;
+        self.record_issuance(&issue.request, days)?;
+
+        let pem: Vec<String> = [Some(certificates.client), certificates.peer].into_iter().flatten().collect();
+        let path = self.issue_file(&issue.request).with_extension("pem");
+        write_file(&path, pem.concat().as_bytes(), IfExists::Replaced).with_context(|| path.display().to_string())?;
+        Ok(CertificateRenewal { spiffe_id: issue.spiffe_id, pem })
     }
 
     /// Replaces the peer root after the loss of a majority, and returns the certificates of the surviving node. The old root and the
@@ -315,6 +331,7 @@ mod tests {
         let mut keeper = RootStore::create(&roots, "ledger.example", None).unwrap();
         for name in ["node-1", "node-2"] {
             let wants = RequestedIdentity::Node {
+                aliases: Vec::new(),
                 host: "localhost".to_owned(),
                 peer_port: 1,
                 client_port: 2,

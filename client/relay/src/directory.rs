@@ -9,12 +9,13 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
+use proofline_proto::v1;
 use serde::Deserialize;
 
 use crate::{
     config::{Config, TenantConfig},
     content::TenantContent,
-    store::RelayStore,
+    store::{GapPolicy, RelayStore},
     telemetry::{DocumentKeys, TelemetryStores},
     upgrade::upgrade_store,
 };
@@ -28,7 +29,9 @@ pub(crate) struct TenantDirectory {
     /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their outcomes.
     pub(crate) signer: LaneSigner,
     pub(crate) content: TenantContent,
-    document_keys: Arc<DocumentKeys>,
+    pub(crate) document_keys: Arc<DocumentKeys>,
+    tenant_id: String,
+    vantage: v1::Vantage,
     queue_bytes_max: u64,
 }
 
@@ -58,7 +61,16 @@ impl TenantDirectory {
         let callers = relay.callers.iter().filter(|caller| caller.tenant == config.id).count();
         let content = TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
         let document_keys = Arc::new(DocumentKeys::open(&path.join("telemetry-keys"))?);
-        Ok(Self { path, client, signer, content, document_keys, queue_bytes_max: config.journal_max_mib.saturating_mul(MIB) })
+        Ok(Self {
+            path,
+            client,
+            signer,
+            content,
+            document_keys,
+            tenant_id: config.id.clone(),
+            vantage: config.vantage,
+            queue_bytes_max: config.journal_max_mib.saturating_mul(MIB),
+        })
     }
 
     /// Returns the directory of the lanes' journals.
@@ -74,7 +86,8 @@ impl TenantDirectory {
     pub(crate) async fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
         let path = self.path.join("records.redb");
         upgrade_store(&path, &self.content, &self.document_keys).await?;
-        Ok(Arc::new(RelayStore::open(&path, self.queue_bytes_max, collector.read_to().position)?))
+        let gaps = GapPolicy { tenant_id: self.tenant_id.clone(), vantage: self.vantage, read_to: collector.read_to().position };
+        Ok(Arc::new(RelayStore::open(&path, self.queue_bytes_max, gaps)?))
     }
 
     pub(crate) fn telemetry_stores(&self, records: &Arc<RelayStore>) -> TelemetryStores {

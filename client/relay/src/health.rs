@@ -32,6 +32,7 @@ struct HealthReport<'a> {
     lane_conflicts: u64,
     content_waiting: u64,
     content_dropped: u64,
+    damaged_records: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     content_error: Option<String>,
     problems: Vec<TenantProblem<'a>>,
@@ -55,7 +56,7 @@ impl Relay {
         let sum =
             |counter: fn(&DeliveryCounters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
         let content: Vec<_> = tenants().map(|tenant| tenant.content.queue.stats()).collect();
-        let certificate_warnings = tenants().filter_map(|tenant| Some(format!("tenant {}: {}", tenant.id, tenant.certificate_warning()?)));
+        let tenant_warnings = tenants().flat_map(|tenant| tenant.warnings().map(|warning| format!("tenant {}: {warning}", tenant.id)));
         let health = HealthReport {
             ledger: match (away_s, is_refusing) {
                 (Some(_), _) => "away",
@@ -71,9 +72,10 @@ impl Relay {
             lane_conflicts: sum(|counters| &counters.lane_conflicts),
             content_waiting: content.iter().map(|stats| stats.waiting).sum(),
             content_dropped: content.iter().map(|stats| stats.dropped.values().sum::<u64>() + stats.refused).sum(),
+            damaged_records: tenants().map(|tenant| tenant.damaged_records()).sum(),
             content_error: content.iter().find_map(|stats| stats.error.clone()),
             problems: faults.iter().map(|(tenant, it)| TenantProblem { tenant, cause: it.cause.name(), message: &it.message }).collect(),
-            warnings: certificate_warnings.chain(self.configuration_warnings()).collect(),
+            warnings: tenant_warnings.chain(self.configuration_warnings()).collect(),
         };
         let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
         response(if is_taking { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &health)
@@ -91,6 +93,21 @@ impl Tenant {
     /// Returns how many acknowledged events the log does not have yet: those in the queue, and the outcomes of allowed calls.
     pub(crate) fn waiting_events(&self) -> u64 {
         self.store.waiting_events() + self.proposer.waiting_outcomes()
+    }
+
+    /// Returns how many records the disk has damaged, in all of the tenant's files.
+    pub(crate) fn damaged_records(&self) -> u64 {
+        self.store.damaged_records()
+            + self.content.queue.stats().damaged
+            + self.memory.damaged_records()
+            + self.document_keys.damaged_records()
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> + use<> {
+        let damaged = self.damaged_records();
+        let damage = (damaged > 0).then(|| format!("{damaged} records in `data_dir` were damaged, and are lost: check the disk"));
+        let content = self.content.queue.stats().error.map(|error| format!("content waits: {error}"));
+        [damage, content, self.certificate_warning()].into_iter().flatten()
     }
 
     /// Returns what is wrong now, one fault for each cause.

@@ -24,7 +24,6 @@ mod forwarder;
 mod grpc;
 mod health;
 mod hooks;
-mod http_client;
 mod identity;
 mod idle_sessions;
 mod in_flight;
@@ -62,10 +61,15 @@ mod upgrade;
 mod upkeep;
 mod workspaces;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use futures::future::join_all;
+use proofline_daemon::Supervisor;
 use tokio_util::sync::CancellationToken;
 
 pub use check::check;
@@ -89,18 +93,26 @@ struct Relay {
 /// Runs the relay until shutdown, or until its data directory is found to be stale.
 ///
 /// # Errors
-/// When a listener, a journal or a key cannot be used, and when another relay has written under a registration of this one.
+/// When a listener, a journal or a key cannot be used, when a background task ends, and when another relay has written under a registration
+/// of this one.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
+    let ended_task = Arc::new(OnceLock::new());
+    let (first, stopping) = (Arc::clone(&ended_task), stop.clone());
+    let tasks = Supervisor::new(stop.clone(), move |name| {
+        first.get_or_init(|| name);
+        stopping.cancel();
+    });
+
     let mut tenants = BTreeMap::new();
     for tenant_config in &config.tenants {
         tenants.insert(
             tenant_config.id.clone(),
-            Tenant::open(tenant_config, &config, &stop).await.with_context(|| format!("tenant {:?}", tenant_config.id))?,
+            Tenant::open(tenant_config, &config, &tasks, &stop).await.with_context(|| format!("tenant {:?}", tenant_config.id))?,
         );
     }
     let (identities, mcp) = (identity::TokenVerifier::new(&config.identities)?, mcp::UpstreamServers::new(&config.mcp_servers)?);
     let relay = Arc::new(Relay { callers: caller::CallerRegistry::new(&config), tenants, identities, mcp });
-    tokio::spawn(stop.clone().run_until_cancelled_owned(reload::follow(Arc::clone(&relay), config.clone())));
+    tasks.spawn("configuration", reload::follow(Arc::clone(&relay), config.clone()));
     let admissions = relay.tenants.values().map(|tenant| tokio::time::timeout(ADMISSION_TIMEOUT, tenant.admission()));
     let is_stale = join_all(admissions).await.contains(&Ok(false));
     let mut ended = if is_stale { Ok(()) } else { serve::run(&config.listen, api::routes(Arc::clone(&relay)), stop.clone()).await };
@@ -108,5 +120,5 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     for tenant in relay.tenants.values() {
         ended = ended.and(tenant.close().await);
     }
-    ended
+    ended.and(ended_task.get().map_or(Ok(()), |name| Err(anyhow!("the task `{name}` has ended, so the relay stops"))))
 }

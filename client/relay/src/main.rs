@@ -7,11 +7,11 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use proofline_daemon::{log, panic};
 use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup};
 use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 
 #[derive(Debug, Parser)]
 #[command(name = "proofline-relay", about = "Runs next to your agents, which ask it for verdicts and report to it", version)]
@@ -72,16 +72,18 @@ fn main() -> ExitCode {
         Command::Hook(arguments) => Ok(run_hook(&arguments)),
         Command::Mcp(arguments) => run_mcp_proxy(arguments),
     };
-    ended.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+    let code = ended.unwrap_or_else(|error| {
+        log::write_line(&format!("error: {error:#}"));
         ExitCode::FAILURE
-    })
+    });
+    log::flush();
+    code
 }
 
 /// More threads than processors: a write to a journal holds one up while the disk takes another.
 #[tokio::main(worker_threads = 8)]
 async fn serve(config: &Path) -> Result<()> {
-    log();
+    start_logging()?;
     let config = Config::load_with_faulty_callers(config)?;
     let stop = CancellationToken::new();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -104,7 +106,7 @@ fn check_file(config: &Path) -> Result<()> {
 
 #[tokio::main]
 async fn take_over(config: &Path) -> Result<()> {
-    log();
+    start_logging()?;
     recover(&Config::load_with_faulty_callers(config)?).await
 }
 
@@ -116,12 +118,12 @@ async fn run_hook(arguments: &HookArguments) -> ExitCode {
 
 #[tokio::main]
 async fn run_mcp_proxy(arguments: McpArguments) -> Result<ExitCode> {
-    log();
+    start_logging()?;
     mcp(arguments).await
 }
 
-fn log() {
-    let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    let has_colours = std::io::IsTerminal::is_terminal(&std::io::stderr()) && std::env::var_os("NO_COLOR").is_none();
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(has_colours).init();
+fn start_logging() -> Result<()> {
+    log::init("info")?;
+    panic::abort_on_panic();
+    Ok(())
 }

@@ -4,7 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::{
     encoding::text::encode,
-    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    metrics::{
+        counter::{ConstCounter, Counter},
+        family::Family,
+        gauge::Gauge,
+    },
     registry::Registry,
 };
 use proofline_proto::content::DropReason;
@@ -43,6 +47,7 @@ impl Relay {
         let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
         let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");
         let delivered = counter("content_delivered", "Payloads that the ledger has stored");
+        let damaged = counter("damaged_records", "Records that the disk has damaged, and that are lost");
         let dropped = Family::<[(&'static str, String); 2], Counter>::default();
         registry.register("content_dropped", "Payloads that were not stored, by `reason`", dropped.clone());
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
@@ -65,6 +70,7 @@ impl Relay {
             }
             content_bytes.get_or_create(&of).set(content.waiting_bytes);
             memory_bytes.get_or_create(&of).set(tenant.memory.bytes());
+            damaged.get_or_create(&of).inc_by(tenant.damaged_records());
             delivered.get_or_create(&of).inc_by(content.delivered);
             let counts = &tenant.telemetry.counts;
             let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
@@ -79,6 +85,12 @@ impl Relay {
             }
             metrics.get_or_create(&of).inc_by(counts.metrics.load(Ordering::Relaxed));
         }
+        registry.register(
+            "log_lines_dropped",
+            "Log lines that could not be written",
+            ConstCounter::new(proofline_daemon::log::dropped_lines()),
+        );
+
         let mut text = String::new();
         encode(&mut text, &registry)?;
         Ok(text)

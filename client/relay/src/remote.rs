@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use clap::Args;
 use http::{Method, StatusCode, header};
+use proofline_http::{Destination, Roots};
 
 const ADDRESS: &str = "http://127.0.0.1:7460";
 
@@ -32,9 +33,7 @@ pub(crate) struct RelayClient {
 impl RelayClient {
     /// Reads the token. The first call connects.
     pub(crate) fn new(arguments: &RemoteArguments) -> Result<Self> {
-        // There may be one already.
-        drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-        let http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let http = proofline_http::client_builder(Destination::Internal, Roots::for_url(&arguments.relay))?;
         let (http, base) = match arguments.relay.strip_prefix("unix:") {
             Some(path) => (http.unix_socket(PathBuf::from(path)), "http://localhost".to_owned()),
             None if arguments.relay.starts_with("http://") || arguments.relay.starts_with("https://") => {
@@ -42,8 +41,6 @@ impl RelayClient {
             }
             None => bail!("{:?} is neither http://HOST:PORT nor unix:PATH", arguments.relay),
         };
-        // The certificates of the system take milliseconds to read, and only HTTPS needs them.
-        let http = if arguments.relay.starts_with("https://") { http } else { http.tls_certs_only([]) };
         let token = match (std::env::var("PROOFLINE_TOKEN"), &arguments.token_file) {
             (Ok(token), _) if !token.is_empty() => Some(token),
             (_, Some(file)) => Some(proofline_client::read_text(file).with_context(|| file.display().to_string())?.trim().to_owned()),

@@ -1,15 +1,17 @@
-//! The listeners: loopback, a Unix socket, and other addresses with TLS. Connections that send no request headers in time are closed.
+//! The listeners: loopback, a Unix socket, and other addresses with TLS. A connection without a request is closed after a while.
+
+mod activity;
 
 use std::{
     fs,
     os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
     path::Path,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
-use axum::{Extension, Router};
+use axum::{Extension, Router, middleware};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
@@ -29,6 +31,7 @@ use tokio_rustls::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::activity::Activity;
 use crate::{
     caller::RequestOrigin,
     config::{ListenConfig, TlsConfig},
@@ -37,6 +40,13 @@ use crate::{
 /// Connections at once, over all listeners.
 const CONNECTIONS_MAX: usize = 512;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// For all protocols, and for a caller that sends nothing at all.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an idle connection has to agree to its end.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// An HTTP/2 caller that has vanished in the middle of a request is noticed by pings.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long in-flight requests may take at shutdown.
@@ -67,6 +77,8 @@ pub(crate) async fn run(listen: &ListenConfig, routes: Router, stop: Cancellatio
     let tcp = TcpListener::bind(listen.http).await.with_context(|| format!("cannot listen at {}", listen.http))?;
     let unix = listen.socket.as_deref().map(socket).transpose()?;
     tracing::info!(http = %listen.http, socket = listen.socket.as_ref().map(|it| it.display().to_string()), "the relay is ready");
+
+    let mut limit_logged: Option<Instant> = None;
     loop {
         let routes = routes.clone();
         let accepted = tokio::select! {
@@ -87,7 +99,13 @@ pub(crate) async fn run(listen: &ListenConfig, routes: Router, stop: Cancellatio
             }
         };
         // Over the limit the connection is closed, and the caller retries.
-        let Ok(permit) = Arc::clone(&connection_limit).try_acquire_owned() else { continue };
+        let Ok(permit) = Arc::clone(&connection_limit).try_acquire_owned() else {
+            if limit_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                tracing::warn!(limit = CONNECTIONS_MAX, "too many connections are open: new ones are closed; logged once a minute");
+                limit_logged = Some(Instant::now());
+            }
+            continue;
+        };
         let (stop, tls) = (stop.clone(), tls.clone());
         open.spawn(async move {
             match (stream, tls) {
@@ -149,22 +167,65 @@ async fn serve(
     origin: RequestOrigin,
     stop: CancellationToken,
 ) {
-    let service = TowerToHyperService::new(routes.layer(Extension(origin)));
+    let activity = Activity::default();
+    let routes = routes.layer(Extension(origin)).layer(middleware::from_fn_with_state(activity.clone(), Activity::track));
+
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-    let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+    builder.http2().timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
+
+    let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
     tokio::select! {
         // A failed connection affects no other caller.
         _ = serving.as_mut() => return,
         () = stop.cancelled() => (),
+        () = activity.idle_for(IDLE_TIMEOUT) => (),
     }
+
+    // A request that arrives just now is still answered.
     serving.as_mut().graceful_shutdown();
-    drop(serving.await);
+    tokio::select! {
+        _ = serving => (),
+        () = activity.idle_for(CLOSE_TIMEOUT) => (),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use axum::{body::Body, routing::get};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
+
+    /// Sends some bytes, and returns what arrives until the connection is closed, and how long that took.
+    async fn converse(request: &[u8]) -> (String, Duration) {
+        let late = async {
+            tokio::time::sleep(4 * IDLE_TIMEOUT).await;
+            Ok::<_, std::convert::Infallible>("late")
+        };
+        let late = futures::FutureExt::shared(late);
+        let routes = Router::new().route("/", get(move || std::future::ready(Body::from_stream(futures::stream::once(late.clone())))));
+
+        let (mut caller, stream) = tokio::io::duplex(4_096);
+        tokio::spawn(serve(stream, routes, RequestOrigin::Network, CancellationToken::new()));
+        let (began, mut response) = (tokio::time::Instant::now(), Vec::new());
+        caller.write_all(request).await.unwrap();
+        caller.read_to_end(&mut response).await.unwrap();
+        (String::from_utf8_lossy(&response).into_owned(), began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_is_closed_whatever_its_protocol() {
+        let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+        for request in [&b""[..], b"PRI", b"GET / HTTP/1.1\r\nHost: ", http2] {
+            assert!(converse(request).await.1 <= IDLE_TIMEOUT + CLOSE_TIMEOUT, "{request:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_that_streams_slowly_keeps_its_connection() {
+        assert!(converse(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.0.contains("late"));
+    }
 
     #[test]
     fn names_of_others_lead_nowhere() {

@@ -207,6 +207,10 @@ impl SessionMemory {
         self.store.sync(Vec::new()).await
     }
 
+    pub(crate) fn damaged_records(&self) -> u64 {
+        self.store.damaged_records()
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.index().bytes
     }

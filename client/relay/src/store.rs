@@ -1,24 +1,29 @@
 //! The relay's on-disk store: the queue of events for the ledger, and idempotency records for retried requests.
 //!
-//! One thread writes, with group commit. Invariants: a confirmed write survives a crash, and a failed write does not keep later ones from
-//! working.
+//! One thread writes, with group commit. Invariants: a confirmed write survives a crash, a failed write does not keep later ones from
+//! working, and a damaged record is never returned.
 
 mod database;
 mod legacy;
+mod salvage;
+mod table;
 mod writer;
 
-use std::{path::Path, sync::Arc, thread::JoinHandle};
+use std::{ops::Bound, path::Path, sync::Arc, thread::JoinHandle};
 
 use anyhow::Result;
 use prost::Message as _;
-use redb::ReadableTable as _;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use self::legacy::{StoreRow, copy_legacy_store};
 use self::{
-    database::{DOCUMENTS, Database, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES},
+    database::Database,
+    table::{DOCUMENTS, EVENTS, IDEMPOTENCY_RECORDS, MARKS, ReadTable, Row, WATCHES, number},
     writer::{StoreWriter, WriteRequest},
+};
+pub(crate) use self::{
+    legacy::{StoreRow, copy_legacy_store},
+    salvage::GapPolicy,
 };
 use crate::{
     fault::{Fault, FaultCause},
@@ -113,12 +118,12 @@ impl Drop for JoinOnDrop {
 }
 
 impl RelayStore {
-    /// Opens the file, or makes it. `read_to` is how far the ledger is known to have the events: new ones come after it.
-    pub(crate) fn open(path: &Path, waiting_max: u64, read_to: u64) -> Result<Self> {
+    /// Opens the file, or makes it. New events come after `gaps.read_to`.
+    pub(crate) fn open(path: &Path, waiting_max: u64, gaps: GapPolicy) -> Result<Self> {
         let database = Arc::new(Database::new(path));
-        let (newest, newest_seen) = watch::channel(read_to.max(database.reopen()?));
+        let (newest, newest_seen) = watch::channel(gaps.read_to.max(database.reopen(&gaps)?));
         let (orders, taken) = mpsc::channel(QUEUE_CAPACITY);
-        let writer = StoreWriter::new(Arc::clone(&database), newest);
+        let writer = StoreWriter::new(Arc::clone(&database), newest, gaps);
         let thread = std::thread::Builder::new().name("records".to_owned()).spawn(move || writer.run(taken))?;
         Ok(Self { database, requests: orders, newest: newest_seen, waiting_max, _thread: JoinOnDrop(Some(thread)) })
     }
@@ -135,6 +140,11 @@ impl RelayStore {
     /// Counts the bytes of events and telemetry that wait.
     pub(crate) fn waiting_bytes(&self) -> u64 {
         self.database.backlog().bytes
+    }
+
+    /// Returns how many damaged records were dropped since the store was opened, or on opening it.
+    pub(crate) fn damaged_records(&self) -> u64 {
+        self.database.damaged_records()
     }
 
     pub(crate) fn is_half_full(&self) -> bool {
@@ -197,7 +207,7 @@ impl RelayStore {
 
     /// Returns the idempotency record under a key.
     pub(crate) fn idempotency_record(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
-        self.database.read(|read| Ok(read.open_table(IDEMPOTENCY_RECORDS)?.get(key)?.map(|record| record.value().to_vec())))
+        self.database.read(|read| ReadTable::open(read, IDEMPOTENCY_RECORDS)?.get(key.as_bytes()))
     }
 
     /// Returns the JSON record under a key. A damaged one is an error, never an absent one.
@@ -210,10 +220,10 @@ impl RelayStore {
     pub(crate) fn idempotency_keys(&self, prefix: &str) -> Result<Vec<String>, Fault> {
         self.database.read(|read| {
             let mut keys = Vec::new();
-            for row in read.open_table(IDEMPOTENCY_RECORDS)?.range(prefix..)? {
+            for row in ReadTable::open(read, IDEMPOTENCY_RECORDS)?.rows((Bound::Included(prefix.as_bytes()), Bound::Unbounded))? {
                 let key = row?.0;
-                let Some(rest) = key.value().strip_prefix(prefix) else { break };
-                keys.push(rest.to_owned());
+                let Some(rest) = key.strip_prefix(prefix.as_bytes()) else { break };
+                keys.push(String::from_utf8_lossy(rest).into_owned());
             }
             Ok(keys)
         })
@@ -222,14 +232,9 @@ impl RelayStore {
     /// Returns the telemetry whose events are not all queued yet.
     pub(crate) fn telemetry(&self) -> Result<StoredTelemetry, Fault> {
         self.database.read(|read| {
-            let documents = read.open_table(DOCUMENTS)?;
-            let documents = documents.iter()?.map(|it| it.map(|(number, document)| (number.value(), document.value().to_vec())));
-            let all = |table| -> Result<Vec<_>, redb::Error> {
-                let pairs = read.open_table::<&[u8], &[u8]>(table)?;
-                let pairs = pairs.iter()?.map(|it| it.map(|(key, value)| (key.value().to_vec(), value.value().to_vec())));
-                Ok(pairs.collect::<Result<_, _>>()?)
-            };
-            Ok(StoredTelemetry { documents: documents.collect::<Result<_, _>>()?, marks: all(MARKS)?, watches: all(WATCHES)? })
+            let all = |table| ReadTable::open(read, table)?.rows(table::ALL)?.collect::<Result<Vec<_>, _>>();
+            let documents = all(DOCUMENTS)?.into_iter().map(|(key, document)| Ok((number(&key)?, document)));
+            Ok(StoredTelemetry { documents: documents.collect::<Result<_, redb::Error>>()?, marks: all(MARKS)?, watches: all(WATCHES)? })
         })
     }
 
@@ -237,14 +242,14 @@ impl RelayStore {
     pub(crate) fn after(&self, position: u64, limit: BatchLimit) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let (mut found, mut event_bytes) = (Vec::new(), 0);
-            for row in read.open_table(EVENTS)?.range(position + 1..)?.take(limit.events) {
-                let (position, event) = row?;
-                let event = decode(position.value(), event.value())?;
+            for row in ReadTable::open(read, EVENTS)?.rows((Bound::Excluded(&position.to_be_bytes()), Bound::Unbounded))?.take(limit.events)
+            {
+                let (position, event) = decode(row?)?;
                 event_bytes += event.event.len();
                 if event_bytes > limit.event_bytes && !found.is_empty() {
                     break;
                 }
-                found.push((position.value(), event));
+                found.push((position, event));
             }
             Ok(found)
         })
@@ -254,9 +259,9 @@ impl RelayStore {
     pub(crate) fn last_until(&self, position: u64, count: usize) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let mut found = Vec::new();
-            for row in read.open_table(EVENTS)?.range(..=position)?.rev().take(count) {
-                let (position, event) = row?;
-                found.push((position.value(), decode(position.value(), event.value())?));
+            for row in ReadTable::open(read, EVENTS)?.rows((Bound::Unbounded, Bound::Included(&position.to_be_bytes())))?.rev().take(count)
+            {
+                found.push(decode(row?)?);
             }
             found.reverse();
             Ok(found)
@@ -268,86 +273,12 @@ fn writer_ended() -> Fault {
     Fault::new(FaultCause::DiskError, "the thread that writes to the relay's disk has ended: restart the relay")
 }
 
-fn decode(position: u64, row: &[u8]) -> Result<QueuedEvent, redb::Error> {
-    QueuedEvent::decode(row).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))
+fn decode((key, row): Row) -> Result<(u64, QueuedEvent), redb::Error> {
+    let position = number(&key)?;
+    let event =
+        QueuedEvent::decode(row.as_slice()).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))?;
+    Ok((position, event))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ALL: BatchLimit = BatchLimit { events: 10, event_bytes: 1_000 };
-
-    fn event(text: &str) -> WriteOp {
-        WriteOp::event(&QueuedEvent { event: text.to_owned().into(), ..Default::default() })
-    }
-
-    fn positions(records: &RelayStore, after: u64) -> Vec<u64> {
-        records.after(after, ALL).unwrap().into_iter().map(|(position, _)| position).collect()
-    }
-
-    #[tokio::test]
-    async fn what_was_taken_is_there_after_a_restart_until_the_ledger_has_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("records.redb");
-        let records = RelayStore::open(&path, 1_000, 0).unwrap();
-        let answer = WriteOp::PutIdempotencyRecord { key: "billing/1".to_owned(), record: b"answer".to_vec(), at_s: 5 };
-        records.write(vec![event("a"), event("b"), answer]).await.unwrap();
-        records.write(vec![event("c")]).await.unwrap();
-        drop(records);
-        let records = RelayStore::open(&path, 1_000, 0).unwrap();
-        assert_eq!((positions(&records, 0), positions(&records, 2), *records.newest().borrow()), (vec![1, 2, 3], vec![3], 3));
-        assert_eq!(records.idempotency_record("billing/1").unwrap().unwrap(), b"answer");
-        records.write(vec![WriteOp::Settled(2), WriteOp::ExpireBefore(6), event("d")]).await.unwrap();
-        assert_eq!((positions(&records, 0), records.waiting_events()), (vec![3, 4], 2), "positions continue");
-        assert_eq!(records.idempotency_record("billing/1").unwrap(), None);
-        assert_eq!(records.after(0, BatchLimit { event_bytes: 0, ..ALL }).unwrap().len(), 1, "one always fits");
-    }
-
-    #[tokio::test]
-    async fn a_damaged_record_is_an_error_and_not_an_absent_one() {
-        let directory = tempfile::tempdir().unwrap();
-        let store = RelayStore::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
-        store.put_idempotency_record("damaged".to_owned(), b"[1,".to_vec(), 5).await.unwrap();
-        assert_eq!(store.json_record::<Vec<u64>>("absent").unwrap(), None);
-        assert!(store.json_record::<Vec<u64>>("damaged").is_err());
-    }
-
-    #[test]
-    fn unreadable_free_space_is_a_disk_error() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("records.redb");
-        let records = RelayStore::open(&path, 1_000, 0).unwrap();
-        assert_eq!(records.check_disk(0), Ok(()));
-        std::fs::remove_file(&path).unwrap();
-        assert_eq!(records.check_disk(0).unwrap_err().cause, FaultCause::DiskError);
-    }
-
-    #[test]
-    fn an_ended_writer_is_a_disk_error() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut records = RelayStore::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
-        let (closed, _) = mpsc::channel(1);
-        records.requests = closed;
-        assert_eq!(records.check_disk(0), Err(writer_ended()));
-    }
-
-    #[tokio::test]
-    async fn a_full_queue_says_so_until_it_is_delivered() {
-        let directory = tempfile::tempdir().unwrap();
-        let records = RelayStore::open(&directory.path().join("records.redb"), 50, 0).unwrap();
-        records.write(vec![event(&"x".repeat(30))]).await.unwrap();
-        assert_eq!(records.check_queue(30).unwrap_err().cause, FaultCause::QueueFull);
-        records.write(vec![WriteOp::Settled(1)]).await.unwrap();
-        assert_eq!((records.waiting_bytes(), records.check_queue(30)), (0, Ok(())));
-    }
-
-    #[tokio::test]
-    async fn an_event_whose_id_arrives_twice_at_the_same_time_is_queued_once() {
-        let directory = tempfile::tempdir().unwrap();
-        let records = RelayStore::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
-        let once = || WriteOp::EventOnce { event: Vec::new(), key: "billing/1".to_owned(), fingerprint: vec![1], at_s: 5 };
-        let (first, second) = tokio::join!(records.write(vec![once(), once()]), records.write(vec![once()]));
-        assert_eq!((first, second, positions(&records, 0)), (Ok(()), Ok(()), vec![1]));
-    }
-}
+mod tests;

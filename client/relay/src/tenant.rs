@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_client::{Client, Proposer};
+use proofline_daemon::Supervisor;
 use proofline_proto::v1;
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -29,7 +30,7 @@ use crate::{
     session_memory::SessionMemory,
     staleness::StalenessCheck,
     store::{RelayStore, WriteOp},
-    telemetry::TelemetryReceiver,
+    telemetry::{DocumentKeys, TelemetryReceiver},
     tool_maps::ToolMaps,
     upgrade::LegacyApprovals,
 };
@@ -63,6 +64,7 @@ pub(crate) struct Tenant {
     pub(crate) requests: OpenRequests,
     pub(crate) identity_team: Option<IdentityTeamClient>,
     pub(crate) telemetry: TelemetryReceiver,
+    pub(crate) document_keys: Arc<DocumentKeys>,
     /// Whether the ledger has confirmed that the directory is current.
     pub(crate) is_admitted: watch::Receiver<bool>,
     forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
@@ -70,7 +72,7 @@ pub(crate) struct Tenant {
 
 impl Tenant {
     /// Opens the journals, and begins to send what is left. `stop` ends it, and is cancelled when it has to end.
-    pub(crate) async fn open(config: &TenantConfig, relay: &Config, stop: &CancellationToken) -> Result<Arc<Self>> {
+    pub(crate) async fn open(config: &TenantConfig, relay: &Config, tasks: &Supervisor, stop: &CancellationToken) -> Result<Arc<Self>> {
         let directory = TenantDirectory::open(config, relay)?;
         let collector = directory.open_lane(0)?;
         let records = directory.open_store(&collector).await?;
@@ -104,22 +106,33 @@ impl Tenant {
             containments,
             requests: OpenRequests::default(),
             telemetry,
+            document_keys: Arc::clone(&directory.document_keys),
             identity_team: config.identity_team.as_ref().map(IdentityTeamClient::new).transpose()?,
             is_admitted,
             forwarding: Mutex::default(),
         });
         tenant.resume(left)?;
-        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&tenant).follow_containments()));
+
         let own = Arc::clone(&tenant);
-        let following = async move {
-            let maps = own.maps.follow(&own.config, &own.client, &own.collector_id);
-            tokio::join!(maps, own.follow_erasures(), own.keep_certificate(), own.report_losses())
-        };
-        tokio::spawn(stop.clone().run_until_cancelled_owned(following));
-        tokio::spawn(Arc::clone(&tenant).expire_requests(stop.clone()));
-        let noting = Arc::clone(&tenant);
-        let teller = teller.run(Arc::clone(&tenant.progress), move |events| noting.note_queued(events));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(teller));
+        tasks.spawn("containments", async move { own.containments.follow(&own.id, &own.client, &own.progress).await });
+        if !config.when_away.is_empty() {
+            let own = Arc::clone(&tenant);
+            tasks.spawn("contained sessions", async move {
+                own.containments.refresh(&own.id, &own.client, &own.progress, own.store.newest()).await
+            });
+        }
+        let own = Arc::clone(&tenant);
+        tasks.spawn("tool maps", async move { own.maps.follow(&own.config, &own.client, &own.collector_id).await });
+        let own = Arc::clone(&tenant);
+        tasks.spawn("erasures", async move { own.follow_erasures().await });
+        let own = Arc::clone(&tenant);
+        tasks.spawn("certificate", async move { own.keep_certificate().await });
+        let own = Arc::clone(&tenant);
+        tasks.spawn("loss reports", async move { own.report_losses().await });
+        let own = Arc::clone(&tenant);
+        tasks.spawn("telemetry", teller.run(Arc::clone(&tenant.progress), move |events| own.note_queued(events)));
+        tasks.spawn_graceful("request expiry", Arc::clone(&tenant).expire_requests(stop.clone()));
+
         let stop = stop.clone();
         let forwarding = tokio::spawn(async move {
             let stale = stop.run_until_cancelled(forwarder.run()).await?;
@@ -129,16 +142,6 @@ impl Tenant {
         });
         *tenant.forwarding.lock().unwrap_or_else(PoisonError::into_inner) = Some(forwarding);
         Ok(tenant)
-    }
-
-    async fn follow_containments(self: Arc<Self>) {
-        let Self { id, client, progress, containments, .. } = &*self;
-        let refreshing = async {
-            if !self.config.when_away.is_empty() {
-                containments.refresh(id, client, progress, self.store.newest()).await;
-            }
-        };
-        tokio::join!(containments.follow(id, client, progress), refreshing);
     }
 
     /// Waits until the ledger has said whether the directory is current, and returns that. If it is, also waits for the log's maps.

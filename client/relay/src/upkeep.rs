@@ -58,5 +58,8 @@ impl Tenant {
             }
             tokio::time::sleep(INTERVAL).await;
         }
+
+        // The directory is stale. The forwarder ends the relay, once callers have been told.
+        std::future::pending().await
     }
 }

@@ -4,7 +4,10 @@ mod divergence;
 pub mod logs;
 pub mod redundancy;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::Result;
 use proofline_client::Link;
@@ -35,7 +38,7 @@ pub struct ClusterStatus {
     pub status: Proto<v1::ClusterStatusResponse>,
     /// Certificates that expire soon, the earliest first.
     pub ending: Vec<CertificateExpiry>,
-    /// Where one more lost key or disk would be too many. They change neither `state` nor the exit code.
+    /// A pause of retention, and where one more lost key or disk would be too many. They change neither `state` nor the exit code.
     pub warnings: Vec<String>,
     /// Present if entries were lost, and every action is denied until the recovery is confirmed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -60,7 +63,10 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
     let status = ClusterStatus {
         state: health.as_str(),
         ending: CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS).into_iter().collect(),
-        warnings: status.redundancy.iter().flat_map(redundancy::warnings).collect(),
+        warnings: list_problems(&status.nodes, is_warning)
+            .into_iter()
+            .chain(status.redundancy.iter().flat_map(redundancy::warnings))
+            .collect(),
         // The status is needed most when this second request fails.
         unconfirmed: is_successor && logs::is_unconfirmed(&connection.with_short_timeout()).await.unwrap_or(false),
         diverged: if let ClusterHealth::Diverged(divergence) = &health { divergence.pairs() } else { Vec::new() },
@@ -74,7 +80,12 @@ impl ClusterStatus {
     /// Describes what is wrong with the cluster, the most severe first.
     pub fn problems(&self) -> Vec<String> {
         let health = (self.health != ClusterHealth::Healthy).then(|| self.health.in_words());
-        health.into_iter().chain(unreached(&self.status.nodes)).chain(self.ending.iter().map(CertificateExpiry::in_words)).collect()
+        health
+            .into_iter()
+            .chain(node_problems(&self.status.nodes))
+            .chain(unreached(&self.status.nodes))
+            .chain(self.ending.iter().map(CertificateExpiry::in_words))
+            .collect()
     }
 }
 
@@ -99,6 +110,27 @@ pub fn version(status: &v1::ClusterStatusResponse) -> String {
         (true, true) => format!("{in_force}; every answering node supports {newest}"),
         (true, false) => format!("{in_force}; {} supports no later one, the others support {newest}", behind.join(", ")),
     }
+}
+
+/// Lists the problems that the nodes report, without warnings.
+pub fn node_problems(nodes: &[v1::NodeStatus]) -> Vec<String> {
+    list_problems(nodes, |problem| !is_warning(problem)).iter().map(|line| escape(line)).collect()
+}
+
+/// An effect that this release does not know is no warning.
+fn is_warning(problem: &v1::HealthProblem) -> bool {
+    problem.effect() == v1::HealthEffect::Warning
+}
+
+/// Gives each message one line, after the nodes that report it.
+fn list_problems(nodes: &[v1::NodeStatus], is_listed: impl Fn(&v1::HealthProblem) -> bool) -> Vec<String> {
+    let mut names = BTreeMap::<&str, Vec<&str>>::new();
+    for node in nodes {
+        for problem in node.problems.iter().filter(|problem| is_listed(problem)) {
+            names.entry(&problem.message).or_default().push(&node.name);
+        }
+    }
+    names.into_iter().map(|(message, names)| format!("{}: {message}", names.join(", "))).collect()
 }
 
 /// Lists reachable nodes that cannot call other reachable nodes. They cannot lead, and nothing else shows it.
@@ -181,7 +213,10 @@ pub enum ClusterHealth {
     NoLeader,
     /// Fewer than a majority respond, even if the node that was called still reports a leader.
     NoQuorum(Vec<String>),
+    /// These nodes do not respond.
     Degraded(Vec<String>),
+    /// All nodes respond, and these report a problem.
+    Unhealthy(Vec<String>),
     Diverged(Divergence),
 }
 
@@ -192,11 +227,15 @@ impl ClusterHealth {
             return Self::Diverged(divergence);
         }
         let missing: Vec<_> = status.nodes.iter().filter(|node| !node.error.is_empty()).map(|node| node.name.clone()).collect();
+        let has_problem = |node: &&v1::NodeStatus| node.problems.iter().any(|problem| !is_warning(problem));
+        let unhealthy: Vec<_> = status.nodes.iter().filter(has_problem).map(|node| node.name.clone()).collect();
+
         match status.leader_id {
             _ if missing.len() * 2 >= status.nodes.len() => Self::NoQuorum(missing),
             0 => Self::NoLeader,
-            _ if missing.is_empty() => Self::Healthy,
-            _ => Self::Degraded(missing),
+            _ if !missing.is_empty() => Self::Degraded(missing),
+            _ if !unhealthy.is_empty() => Self::Unhealthy(unhealthy),
+            _ => Self::Healthy,
         }
     }
 
@@ -205,7 +244,7 @@ impl ClusterHealth {
             Self::Healthy => "ok",
             Self::NoLeader => "no_leader",
             Self::NoQuorum(_) => "no_quorum",
-            Self::Degraded(_) => "degraded",
+            Self::Degraded(_) | Self::Unhealthy(_) => "degraded",
             Self::Diverged(_) => "diverged",
         }
     }
@@ -216,6 +255,7 @@ impl ClusterHealth {
             Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
             Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
             Self::Degraded(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
+            Self::Unhealthy(nodes) => format!("DEGRADED: a problem on {}", nodes.join(", ")),
             Self::Diverged(divergence) => format!("DIVERGED: {divergence}"),
         }
     }
@@ -255,6 +295,15 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_degrades_the_cluster() {
         assert_eq!(health(vec![node(7, 1, ""), node(7, 1, ""), node(0, 2, "unreachable")]).as_str(), "degraded");
+    }
+
+    #[test]
+    fn any_problem_but_a_warning_degrades_the_cluster() {
+        let with = |effect: i32| {
+            let problems = vec![v1::HealthProblem { effect, ..Default::default() }];
+            health(vec![node(7, 1, ""), v1::NodeStatus { problems, ..node(6, 2, "") }]).as_str()
+        };
+        assert_eq!([1, 2, 3, 99].map(with), ["ok", "degraded", "degraded", "degraded"]);
     }
 
     #[test]

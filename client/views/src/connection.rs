@@ -6,14 +6,14 @@ mod last_node;
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Once},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::Result;
 use proofline_client::{
     CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall, TenantKeys,
 };
-use proofline_proto::{logs, v1};
+use proofline_proto::{clock, logs, v1};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use tonic::{Response, Status};
@@ -113,6 +113,21 @@ impl Connection {
 
     pub(crate) fn warn(&self, message: &str) {
         (self.warn)(&escape(message));
+    }
+
+    /// Returns the time from which a command's expiry counts: this machine's, unless the ledger's differs.
+    pub async fn ledger_time(&self) -> SystemTime {
+        self.deviating_time().await.unwrap_or_else(clock::now)
+    }
+
+    /// Like [`Client::deviating_time`], with a warning.
+    pub async fn deviating_time(&self) -> Option<SystemTime> {
+        let time = self.client.deviating_time().await?;
+        (self.warn)(&format!(
+            "the ledger's time is {}, and not this machine's: the command expires by that",
+            crate::describe::time(clock::to_unix_ns(time))
+        ));
+        Some(time)
     }
 
     /// Returns the same connection with a short timeout, for optional lookups.

@@ -219,7 +219,14 @@ pub fn action_detail(action: &Action) -> String {
         Action::EndLog(it) => {
             format!(
                 "end the log{}, and go on in {}: {}",
-                if it.loss.is_some() { " after a loss" } else { "" },
+                match it.time_repair {
+                    Some(repair) if repair.wrong_since_unix_ns != 0 => {
+                        format!(", set time back to {} (wrong since {})", time(repair.at_unix_ns), time(repair.wrong_since_unix_ns))
+                    }
+                    Some(repair) => format!(", set time back to {}", time(repair.at_unix_ns)),
+                    None if it.loss.is_some() => " after a loss".to_owned(),
+                    None => String::new(),
+                },
                 it.successor_origin,
                 it.reason
             )

@@ -111,6 +111,8 @@ named_messages!(
     GetErasureResponse,
     HoldSummary,
     IncidentSummary,
+    MisdatedStretch,
+    NodeClock,
     OperatorDecision,
     OperatorKey,
     OperatorSummary,

@@ -44,6 +44,7 @@ documents! {
     "proofline.blast-radius/v1" => lineage::BlastRadius,
     "proofline.ca/v1" => admin::CaReport,
     "proofline.checkpoint/v1" => checkpoint::NewestCheckpoint,
+    "proofline.clock-acceptance/v1" => admin::ClockAcceptance,
     "proofline.collector-completeness/v1" => review::CollectorReport,
     "proofline.collector-head/v1" => collector::LaneHead,
     "proofline.collectors/v1" => collector::CollectorList,

@@ -94,6 +94,20 @@ impl Kit {
         self.clock.advance(by);
     }
 
+    /// Restarts the node with a clock that is further ahead, by a time that it has not seen pass.
+    pub fn restart_ahead(&mut self, by: Duration) {
+        self.stop_node();
+        self.clock.advance(by);
+        self.start_node();
+    }
+
+    /// Restarts the node with a clock that is less far ahead.
+    pub fn restart_back(&mut self, by: Duration) {
+        self.stop_node();
+        self.clock.rewind(by);
+        self.start_node();
+    }
+
     /// Publishes a checkpoint and a state commitment over every entry so far. Until then no reader sees those entries.
     pub fn publish(&self) {
         let node = self.node.as_ref().expect("the node is stopped");

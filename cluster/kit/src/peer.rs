@@ -93,6 +93,10 @@ impl Peer for OnlyStatus {
         Ok(Response::new(peer::GetStatusResponse { status: Some(status), clock_unix_ns: 0, ..Default::default() }))
     }
 
+    async fn accept_clock(&self, _: Request<v1::AcceptClockRequest>) -> Result<Response<v1::NodeClock>, Status> {
+        nothing()
+    }
+
     async fn exchange_checkpoint(
         &self,
         request: Request<peer::PublishedCheckpoint>,

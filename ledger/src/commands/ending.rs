@@ -10,6 +10,7 @@ use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::registry;
 use crate::commands::spec::commands;
+use crate::entry::damaged;
 use crate::ids::EntryIndex;
 use crate::limits::{REASON_BYTES_MAX, SUCCESSOR_KEYS_BYTES_MAX};
 use crate::log::Log;
@@ -31,9 +32,47 @@ fn order<S: Store>(log: &mut Log, writes: &WriteSet<'_, S>, request: &v1::EndLog
         return Err(Refusal::Malformed("this order is for `proofline-node recover`: a log that takes commands has its majority").into());
     }
     check_successor(log, writes, request)?;
+    let misdated = request.time_repair.map(|repair| misdated_stretch(log, writes, repair)).transpose()?;
+
     let (successor_origin, log_public_key) = (request.successor_origin.clone(), request.log_public_key.clone());
-    log.end = Some(v1::LogEnded { successor_origin, log_public_key, order_index: index.0 });
+    log.end = Some(v1::LogEnded { successor_origin, log_public_key, order_index: index.0, misdated });
     Ok(())
+}
+
+/// Finds where the misdated entries begin. The last state commitment moves the stretch's end to the end of the log.
+fn misdated_stretch<S: Store>(log: &Log, writes: &WriteSet<'_, S>, repair: v1::TimeRepair) -> Result<v1::MisdatedStretch, ApplyError> {
+    let v1::TimeRepair { at_unix_ns, wrong_since_unix_ns } = repair;
+    if at_unix_ns == 0 || at_unix_ns >= log.now().0 {
+        return Err(Refusal::Malformed("the ledger's time is not ahead of the time in the order, so there is nothing to repair").into());
+    }
+    if wrong_since_unix_ns > at_unix_ns {
+        return Err(Refusal::Malformed("the order says that the clocks went wrong after it was written").into());
+    }
+
+    let right_until = if wrong_since_unix_ns == 0 { at_unix_ns } else { wrong_since_unix_ns };
+    let after_unix_ns = match last_time_until(log, writes, right_until)? {
+        Some(time) => time,
+        None if log.size().log() == 0 => 0,
+        // The entries of earlier logs may be gone.
+        None if wrong_since_unix_ns != 0 => wrong_since_unix_ns,
+        None => return Err(Refusal::Malformed("time was wrong before this log began: say since when, with --wrong-since").into()),
+    };
+    Ok(v1::MisdatedStretch { log: log.size().log(), after_unix_ns, until_unix_ns: at_unix_ns })
+}
+
+/// Returns the latest commit time in this log that is not after `limit`.
+fn last_time_until<S: Store>(log: &Log, writes: &WriteSet<'_, S>, limit: u64) -> Result<Option<u64>, StoreFault> {
+    let (mut low, mut high, mut found) = (log.size().start().0, log.size().0, None);
+    while low < high {
+        let middle = EntryIndex(low.midpoint(high));
+        let time = log.core(writes, middle)?.ok_or_else(|| damaged(middle))?.committed_unix_ns;
+        if time <= limit {
+            (low, found) = (middle.0 + 1, Some(time));
+        } else {
+            high = middle.0;
+        }
+    }
+    Ok(found)
 }
 
 /// Checks everything that could prevent the successor from starting, because ending a log is irreversible.

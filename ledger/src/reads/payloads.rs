@@ -207,13 +207,31 @@ impl CommittedPayload {
         Ok(found.map(|(by, subject)| Erasure { ordinal: 0, index: by.index, committed: by.committed, subject }))
     }
 
+    /// Returns the time from which its retention counts: that of its entry, or that of the repair if the entry is misdated.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn retained_from(&self, store: &impl Store) -> Result<UnixNanos, StoreFault> {
+        let head: row::HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+        let misdated = v1::MisdatedStretch::of_log(proofline_proto::logs::log_of(self.index.0), head.misdated);
+        Ok(misdated.map_or(self.committed, |stretch| UnixNanos(stretch.latest(self.committed.0))))
+    }
+
     /// Returns its retention status. It may be deleted once it is past retention and no hold covers it.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn standing(&self, store: &impl Store) -> Result<RetentionStatus, StoreFault> {
+        self.standing_at(store, listing::last_committed(store)?)
+    }
+
+    /// Like [`Self::standing`], but counts back from `now` instead of the committed time.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn standing_at(&self, store: &impl Store, now: UnixNanos) -> Result<RetentionStatus, StoreFault> {
         let Some(retention) = retention(store, &self.tenant)? else { return Ok(RetentionStatus::InTime) };
-        if self.committed >= retention.cutoff(listing::last_committed(store)?) {
+        if self.retained_from(store)? >= retention.cutoff(now) {
             return Ok(RetentionStatus::InTime);
         }
         // The entry that placed a hold may be lost.

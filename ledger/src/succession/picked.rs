@@ -22,8 +22,8 @@ type Rows = BTreeMap<TableKey, Vec<u8>>;
 /// Returns the counters, the proof of each last entry that names a successor, and the approval waits that have ended.
 pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let HeadRow { size, next_session, contained, containments, holds, erasures, unconfirmed, .. } = head;
-    let counters = HeadRow { next_session, contained, containments, holds, erasures, unconfirmed, ..HeadRow::default() };
+    let HeadRow { size, next_session, contained, containments, holds, erasures, unconfirmed, misdated, .. } = head;
+    let counters = HeadRow { next_session, contained, containments, holds, erasures, unconfirmed, misdated, ..HeadRow::default() };
     let mut rows = Rows::from([((Table::Head, key::SINGLE.to_vec()), counters.encode_to_vec())]);
 
     let (size, index) = (TreeSize(size), EntryIndex(size.saturating_sub(1)));

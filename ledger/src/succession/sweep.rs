@@ -85,10 +85,19 @@ fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreF
     })
 }
 
-pub(super) fn each_row(store: &impl Store, table: Table, mut see: impl FnMut(&Row) -> Result<(), StoreFault>) -> Result<(), StoreFault> {
-    let mut from = Vec::new();
+pub(super) fn each_row(store: &impl Store, table: Table, see: impl FnMut(&Row) -> Result<(), StoreFault>) -> Result<(), StoreFault> {
+    each_row_under(store, table, &[], see)
+}
+
+pub(super) fn each_row_under(
+    store: &impl Store,
+    table: Table,
+    prefix: &[u8],
+    mut see: impl FnMut(&Row) -> Result<(), StoreFault>,
+) -> Result<(), StoreFault> {
+    let mut from = prefix.to_vec();
     loop {
-        let page = store.scan(table, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
+        let page = store.scan(table, KeyRange { from: &from, to: &key::prefix_end(prefix) }, Direction::Ascending, ROWS_AT_ONCE)?;
         let Some(last) = page.last() else { return Ok(()) };
         from = [&last.key[..], &[0]].concat();
         page.iter().try_for_each(&mut see)?;

@@ -38,5 +38,6 @@ mod session_search;
 mod sessions;
 mod succession;
 mod third_version;
+mod time_repair;
 mod versions;
 mod world;

@@ -21,7 +21,12 @@ fn raise(world: &mut World) {
 
 pub fn order(world: &World, seed: u8) -> v1::EndLog {
     let log_public_key = public(&key(seed));
-    v1::EndLog { successor_origin: logs::successor(&world.origin(), &log_public_key), log_public_key, reason: "due".to_owned(), loss: None }
+    v1::EndLog {
+        successor_origin: logs::successor(&world.origin(), &log_public_key),
+        log_public_key,
+        reason: "due".to_owned(),
+        ..Default::default()
+    }
 }
 
 pub fn last_note(world: &World) -> Vec<u8> {
@@ -130,7 +135,10 @@ fn after_the_order_the_log_takes_only_a_commitment_over_everything() {
     assert_eq!(collector.append(&mut world, vec![event("s", "a")]), Err(ending.clone()));
     assert_eq!(world.apply(Item::Commitment(early)), Outcome::Refused(ending.clone()));
     world.apply(Item::Commitment(commitment(&world)));
-    assert_eq!(world.entry(order_index + 2).body, Some(Body::LogEnded(v1::LogEnded { successor_origin, log_public_key, order_index })));
+    assert_eq!(
+        world.entry(order_index + 2).body,
+        Some(Body::LogEnded(v1::LogEnded { successor_origin, log_public_key, order_index, misdated: None }))
+    );
     assert_eq!(world.apply(Item::Commitment(commitment(&world))), Outcome::Refused(ending));
     assert_eq!(world.ledger.tree_size().0, order_index + 3);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ed25519_dalek::Signer as _;
+use proofline_ledger::limits::APPLY_VERSION;
 use proofline_ledger::{CommittedPayload, EntryIndex, Outcome, Refusal, Replay, payloads, signed};
 use proofline_proto::{
     peer::item::Item,
@@ -244,7 +245,8 @@ fn every_field_and_enum_value_of_the_log_is_of_version_2_or_marked() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let is_marked = |file: prost_reflect::FileDescriptor, path: &[i32]| {
         let locations = &file.file_descriptor_proto().source_code_info.as_ref().unwrap().location;
-        locations.iter().any(|it| it.path == path && it.trailing_comments().contains("From apply version 3"))
+        let has_mark = |comment: &str| (3..=APPLY_VERSION).any(|version| comment.contains(&format!("From apply version {version}")));
+        locations.iter().any(|it| it.path == path && has_mark(it.trailing_comments()))
     };
     let roots = ["Entry", "EntryCore", "Event", "Command", "Batch", "Facts", "LineageQuestion", "ChangeMembershipRequest"];
     let mut queue = roots.map(|name| pool.get_message_by_name(&format!("proofline.v1.{name}")).unwrap()).to_vec();

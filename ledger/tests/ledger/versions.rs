@@ -45,7 +45,7 @@ fn what_a_version_brought_is_refused_until_two_registrars_put_it_in_force() {
     assert_eq!((world.ledger.tree_size(), world.ledger.state_digest()), (size, digest), "as if nobody had asked");
 
     assert_eq!(world.command(&[ALICE], raise(2)), Err(Refusal::SecondOperatorNeeded));
-    assert!(matches!(world.command(&[ALICE, BOB], raise(4)), Err(Refusal::UnknownVersion { asked: 4, known: 3 })));
+    assert!(matches!(world.command(&[ALICE, BOB], raise(5)), Err(Refusal::UnknownVersion { asked: 5, known: 4 })));
     let raised = world.command(&[ALICE, BOB], raise(2)).unwrap();
     assert_eq!(world.ledger.apply_version(), 2);
     assert!(matches!(world.command(&[ALICE, BOB], raise(2)), Err(Refusal::AlreadyDone { .. })));

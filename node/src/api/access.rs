@@ -154,6 +154,8 @@ pub enum Rpc {
     ProveSigners,
     /// `Cluster.FinishBackup`
     FinishBackup,
+    /// `Cluster.AcceptClock`
+    AcceptClock,
     /// `Cluster.ListLossReports`
     ListLossReports,
     /// `Cluster.ReadRecentFacts`
@@ -179,7 +181,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 71] = [
+    pub const ALL: [Self; 72] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -248,6 +250,7 @@ impl Rpc {
         Self::GetAdmissionInputs,
         Self::ProveSigners,
         Self::FinishBackup,
+        Self::AcceptClock,
         Self::ListLossReports,
         Self::ReadRecentFacts,
         Self::EntryBundle,
@@ -329,7 +332,7 @@ impl Rpc {
             | Self::ListLossReports
             | Self::GetErasure
             | Self::GetRetention => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
-            Self::ChangeMembership | Self::PrepareSuccessor => AccessRequirement::AnyOf(&[Role::Operator]),
+            Self::ChangeMembership | Self::PrepareSuccessor | Self::AcceptClock => AccessRequirement::AnyOf(&[Role::Operator]),
         }
     }
 }

@@ -4,14 +4,22 @@ use std::time::Duration;
 
 use prometheus_client::{
     metrics::{
+        counter::ConstCounter,
         family::Family,
         gauge::{ConstGauge, Gauge},
     },
     registry::Registry,
 };
 use proofline_ledger::{EntryIndex, TreeSize, cosigners, entry, listing, outlets};
+use proofline_proto::v1::NodeStatus;
 
-use crate::{context::NodeContext, metrics, raft::leadership::Leadership, time::unix_ns};
+use crate::{
+    context::NodeContext,
+    health::{self, ProblemKind},
+    metrics,
+    raft::leadership::Leadership,
+    time::unix_ns,
+};
 
 type GaugeFamily<const N: usize> = Family<[(&'static str, &'static str); N], Gauge>;
 
@@ -20,6 +28,7 @@ pub(crate) fn scrape(node: &NodeContext) -> String {
     let mut gauges = Registry::with_prefix(metrics::PREFIX);
     add_log_gauges(node, &mut gauges);
     add_cluster_gauges(node, &mut gauges);
+    add_health_gauges(node, &mut gauges);
     add_redundancy_gauges(node, &mut gauges);
     add_machine_gauges(node, &mut gauges);
     for cosigner in cosigners(&*node.state.view()).unwrap_or_default() {
@@ -77,7 +86,6 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
     add(
         gauges,
         [
-            ("ready", "1 while this node accepts writes", node.readiness().is_ok().into()),
             ("raft_term", "Raft term", term),
             ("raft_has_leader", "1 while a leader is known", leader.is_some().into()),
             ("raft_is_leader", "1 while this node leads and a majority answers it", (leadership == Leadership::Here).into()),
@@ -94,6 +102,28 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
         "This node's clock minus the median of the voters' clocks; NaN while too few respond",
         ConstGauge::new(offset),
     );
+}
+
+fn add_health_gauges(node: &NodeContext, gauges: &mut Registry) {
+    let problems = node.problems();
+    let by_kind: GaugeFamily<1> = metrics::new(gauges, "health_problem", "1 while this node has a problem of this `kind`");
+    for kind in ProblemKind::ALL.map(ProblemKind::name) {
+        by_kind.get_or_create(&[("kind", kind)]).set(problems.iter().any(|problem| problem.kind == kind).into());
+    }
+
+    let is_ready = health::obstacle(&problems).is_none();
+    let unreached = node.neighbours.borrow().unreached.to_vec();
+    let mut nodes = node.probed_members();
+    nodes.push(NodeStatus { node_id: node.peers.node_id(), problems, unreached, ..NodeStatus::default() });
+    add(
+        gauges,
+        [
+            ("ready", "1 while this node stores, applies and cosigns, and checkpoints advance", is_ready.into()),
+            ("failure_tolerance", "Nodes that may still fail before writes or checkpoints stop", node.failure_tolerance(&nodes).into()),
+            ("payloads_damaged", "Payloads that are damaged on this node, and not fetched again yet", node.payloads.damaged()),
+        ],
+    );
+    gauges.register("log_lines_dropped", "Log lines that could not be written", ConstCounter::new(proofline_daemon::log::dropped_lines()));
 }
 
 /// Left out while the state is unreadable, or has no genesis.

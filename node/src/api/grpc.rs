@@ -6,6 +6,7 @@ mod archived_log;
 mod audit;
 mod browse;
 mod certificates;
+mod clock;
 mod cluster;
 mod containment;
 mod control;

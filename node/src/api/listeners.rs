@@ -36,6 +36,8 @@ const WINDOW_BYTES: u32 = 4 << 20;
 const UNFINISHED_BYTES_MAX: usize = 128 << 20;
 /// Timeout until the response to a call begins.
 const RESPONSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+/// How far gRPC health may lag behind `/readyz`.
+const HEALTH_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 /// Connections between nodes: each has a few to each other one.
 const PEER_CONNECTIONS: usize = 256;
 /// Connections to the tile listener, including those still in their handshakes.
@@ -67,12 +69,14 @@ pub fn serve_clients(
     let state = api.state.clone();
     let up_to_date = middleware::from_fn(move |request, next| stale_log::refuse(state.view().log(), request, next));
     let routes = api.public().add_service(health_service).into_axum_router().layer(up_to_date);
-    let serving = serve_public(socket, security, routes.into(), connections, shutdown.clone())?;
+    let serving = serve_public(socket, security, routes.into(), connections, shutdown)?;
     Ok(async move {
         // The library begins with SERVING.
         health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
-        tokio::spawn(report_health(health, api, shutdown));
-        serving.await;
+        tokio::select! {
+            () = serving => (),
+            () = report_health(health, api) => (),
+        }
     })
 }
 
@@ -107,16 +111,15 @@ pub(crate) fn serve_public(
     })
 }
 
-/// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve.
-async fn report_health(health: tonic_health::server::HealthReporter, api: NodeContext, shutdown: CancellationToken) {
+/// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve. Never returns.
+async fn report_health(health: tonic_health::server::HealthReporter, api: NodeContext) {
     use tonic_health::ServingStatus::{NotServing, Serving};
-    let (mut leadership, mut clock, mut progress) = (api.leadership.clone(), api.clock.clone(), api.progress.clone());
+    let mut leadership = api.leadership.clone();
     for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Cluster", "proofline.v1.Logs"] {
         health.set_service_status(service, Serving).await;
     }
     let mut reported = None;
     loop {
-        let had_begun = api.has_begun();
         let status = if api.readiness().is_ok() { Serving } else { NotServing };
         // A watcher gets a message for each report.
         if reported.replace(status) != Some(status) {
@@ -124,14 +127,9 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: NodeCo
                 health.set_service_status(service, status).await;
             }
         }
-        let changed = tokio::select! {
-            () = shutdown.cancelled() => return,
-            changed = leadership.changed() => changed,
-            changed = clock.changed() => changed,
-            changed = progress.changed(), if !had_begun => changed,
-        };
-        if changed.is_err() {
-            return;
+        tokio::select! {
+            Ok(()) = leadership.changed() => (),
+            () = tokio::time::sleep(HEALTH_INTERVAL) => (),
         }
     }
 }

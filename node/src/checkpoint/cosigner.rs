@@ -1,6 +1,9 @@
 //! Cosigns tree heads with this node's own key: only what this node applied, only what extends what it signed before, nothing
 //! that came in a snapshot before the signatures in it were checked here, and nothing over a state commitment that this node
 //! has not found to be true.
+//!
+//! It also cosigns entries that are dated ahead of its clock. They are committed for good, a containment among them needs its proof, and
+//! the time in the cosignature shows the difference.
 
 use std::{
     collections::HashMap,
@@ -10,7 +13,7 @@ use std::{
 };
 
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, Table, TreeSize, entry, listing, newest_commitment};
+use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, TreeSize, newest_commitment};
 use proofline_proto::v1::Genesis;
 use proofline_verifier::{Checkpoint, KeyError, KeyName, LogHash, TreeError, TreeHash as _, cosignature_signed_bytes};
 use thiserror::Error;
@@ -34,8 +37,6 @@ use crate::{
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the verification of a snapshot, which may be nearly done.
 const SNAPSHOT_CHECK_TIMEOUT: Duration = Duration::from_millis(200);
-/// How far committed time may be ahead of this node's clock.
-const AHEAD_MAX_NS: u64 = 60_000_000_000;
 /// Minimum interval between two log lines with the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Capacity of the request queue; a leader has one in flight.
@@ -88,12 +89,6 @@ pub enum CosignError {
         size: TreeSize,
         /// The verifier's error.
         reason: TreeError,
-    },
-    /// Its newest entry is dated more than a minute ahead of this node's clock.
-    #[error("the newest entry is dated {ahead_s} s ahead of this node's clock")]
-    AheadOfTime {
-        /// How far.
-        ahead_s: u64,
     },
     /// Entries came in a snapshot, and this node is still checking who signed them.
     #[error("this node is still checking the entries of its snapshot: {checked} are done")]
@@ -172,6 +167,13 @@ impl CosignerHandle {
             tracing::warn!(reason = %why, "this node did not cosign; logged once a minute");
         }
         answer
+    }
+
+    /// Checks, without waiting, that this node has verified all that it needs to cosign a size that it has applied.
+    pub(crate) fn check_ready(&self, size: TreeSize) -> Result<(), CosignError> {
+        let (state, progress, signed) = (self.state.view(), *self.progress.borrow(), *self.signed.borrow());
+        vouched(&self.authentic.borrow(), &progress, signed)?;
+        check_commitment(&state, &progress, &self.confirmed.borrow(), size.max(progress.tree_size.start()))
     }
 
     async fn request_cosignature(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
@@ -301,8 +303,9 @@ impl CosignWorker {
         if tree.size.log() != state.log() {
             return Err(CosignError::Ended(tree.size.log()));
         }
-        let checked = self.vouched(signed)?;
-        self.check_commitment(&state, tree.size)?;
+        let progress = *self.progress.borrow();
+        let checked = vouched(&self.authentic.borrow(), &progress, signed)?;
+        check_commitment(&state, &progress, &self.confirmed.borrow(), tree.size)?;
         check(&state, tree, signed, checked)?;
         if signed != tree {
             self.signed.advance(tree)?;
@@ -317,26 +320,23 @@ impl CosignWorker {
         let message = cosignature_signed_bytes(unix_s, &checkpoint.note_text());
         Ok(Cosignature { unix_s, signature: self.key.sign(&message).to_bytes() })
     }
-
-    /// Returns the verified tree, which must cover all entries that this node did not apply itself.
-    fn vouched(&self, signed: SignedTree) -> Result<SignedTree, CosignError> {
-        let of = UnverifiedSnapshot::in_state(&self.progress.borrow());
-        self.authentic.borrow().verified_tree(of, signed).map_err(|(checked, refuted)| match refuted {
-            Some(why) => CosignError::NotAuthentic(why),
-            None => CosignError::Unchecked { checked },
-        })
-    }
-
-    /// Checks that this node verified every commitment that the tree covers.
-    fn check_commitment(&self, state: &StateDb, size: TreeSize) -> Result<(), CosignError> {
-        let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else { return Ok(()) };
-        let taken = self.progress.borrow().taken;
-        let is_true = self.confirmed.borrow().covers(taken, commitment);
-        if is_true { Ok(()) } else { Err(CosignError::Unconfirmed { size, commitment }) }
-    }
 }
 
-/// Compares the requested tree with this node's own tree, its clock, and what it signed and verified before.
+/// Returns the verified tree, which must cover all entries that this node did not apply itself.
+fn vouched(authentic: &SnapshotAuthenticity, progress: &Progress, signed: SignedTree) -> Result<SignedTree, CosignError> {
+    authentic.verified_tree(UnverifiedSnapshot::in_state(progress), signed).map_err(|(checked, refuted)| match refuted {
+        Some(why) => CosignError::NotAuthentic(why),
+        None => CosignError::Unchecked { checked },
+    })
+}
+
+/// Checks that this node verified every commitment that the tree covers.
+fn check_commitment(state: &StateDb, progress: &Progress, confirmed: &ConfirmedCommitment, size: TreeSize) -> Result<(), CosignError> {
+    let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else { return Ok(()) };
+    if confirmed.covers(progress.taken, commitment) { Ok(()) } else { Err(CosignError::Unconfirmed { size, commitment }) }
+}
+
+/// Compares the requested tree with this node's own tree, and with what it signed and verified before.
 fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), CosignError> {
     let computed = LogTree::new(state, requested.size).root()?;
     if computed != requested.root {
@@ -347,9 +347,7 @@ fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: Si
     }
     extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
     let (older, newer) = if requested.size < checked.size { (requested, checked) } else { (checked, requested) };
-    extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))?;
-    let ahead_ns = committed_ns(state, requested.size)?.saturating_sub(unix_ns());
-    if ahead_ns > AHEAD_MAX_NS { Err(CosignError::AheadOfTime { ahead_s: ahead_ns / 1_000_000_000 }) } else { Ok(()) }
+    extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))
 }
 
 fn inconsistent(size: TreeSize, error: ConsistencyCheckError) -> CosignError {
@@ -357,14 +355,6 @@ fn inconsistent(size: TreeSize, error: ConsistencyCheckError) -> CosignError {
         ConsistencyCheckError::Tree(reason) => CosignError::Inconsistent { size, reason },
         ConsistencyCheckError::Store(fault) => CosignError::Store(fault),
     }
-}
-
-/// Returns the committed time of the newest entry below `size`.
-fn committed_ns(state: &StateDb, size: TreeSize) -> Result<u64, StoreFault> {
-    let Some(last) = size.0.checked_sub(1) else { return Ok(0) };
-    let entry = listing::entry(state, EntryIndex(last))?;
-    let damaged = || StoreFault::Damaged { table: Table::Entries, key: last.to_be_bytes().to_vec() };
-    entry.map_or(Ok(0), |entry| entry::parse(&entry).map(|(_, core)| core.committed_unix_ns).ok_or_else(damaged))
 }
 
 #[cfg(test)]
@@ -378,7 +368,7 @@ mod tests {
         let mut due = |why: &CosignError, second| told.is_due(why, began + Duration::from_secs(second));
         assert!(due(&behind(1), 0));
         assert!(!due(&behind(2), 59), "how far it is does not make another reason");
-        assert!(due(&CosignError::AheadOfTime { ahead_s: 61 }, 59));
+        assert!(due(&CosignError::Ended(0), 59));
         assert!(due(&behind(3), 60));
     }
 }

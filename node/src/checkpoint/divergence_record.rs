@@ -47,6 +47,7 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
         | Failure::StorageDamaged { .. }
         | Failure::PayloadsDamaged { .. }
         | Failure::DirectoryReplaced { .. }
+        | Failure::TaskEnded { .. }
         | Failure::OtherGenesis { .. }
         | Failure::GenesisRefused { .. } => return Ok(()),
     };

@@ -7,6 +7,7 @@
 mod backup;
 mod checkpoints;
 mod new_members;
+mod payloads;
 mod report;
 mod survivor;
 
@@ -104,7 +105,11 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
     }
     new_members::write_inputs(&options.out, config, &state)?;
     write(&options.out, ORDER, &order.encode_to_vec())?;
-    Ok(report::planned(&order.origin, &loss, &known, kept.committed, payloads, &options.out))
+    let report = report::planned(&order.origin, &loss, &known, kept.committed, payloads.as_ref().map(ToString::to_string), &options.out);
+    match payloads {
+        Some(payloads) => payloads.conclude(report),
+        None => Ok(report),
+    }
 }
 
 /// Raft's own order: the survivor with the highest term, then the highest index, has everything that the others committed.
@@ -130,7 +135,8 @@ fn order(config: &Config, origin: &str, reason: &str, loss: &v1::Loss) -> io::Re
     // The key is random, and is used once.
     let nonce = log_public_key.iter().take(16).copied().collect();
     let successor_origin = logs::successor(origin, &log_public_key);
-    let end = v1::EndLog { successor_origin, log_public_key, reason: reason.to_owned(), loss: Some(Box::new(loss.clone())) };
+    let end =
+        v1::EndLog { successor_origin, log_public_key, reason: reason.to_owned(), loss: Some(Box::new(loss.clone())), time_repair: None };
     Ok(v1::SignedCommand {
         origin: origin.to_owned(),
         nonce,

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{self, Either};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use serde::Deserialize;
@@ -20,6 +21,7 @@ use crate::{
     },
     config::{CLIENT_CONNECTIONS, TlsPaths},
     error::NodeError,
+    failure::Failure,
     member::Member,
     net::tls::{Credentials, Security, Transport},
     storage::{
@@ -92,9 +94,12 @@ pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationT
     }
     let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(EndedLog::open(&directory, end)?, Arc::clone(&newest))));
     let bind = async |address| TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source });
-    if let Some(address) = file.tiles_listen {
-        tokio::spawn(listeners::serve_tiles(bind(address).await?, anybody, http::routes_of(desk.clone()), shutdown.clone())?);
-    }
+    let tiles = match file.tiles_listen {
+        Some(address) => {
+            Either::Left(listeners::serve_tiles(bind(address).await?, anybody, http::routes_of(desk.clone()), shutdown.clone())?)
+        }
+        None => Either::Right(future::pending()),
+    };
     let (socket, connections) = (bind(file.client_listen).await?, usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX));
     let address = socket.local_addr()?;
     let serving = listeners::serve_public(socket, clients, desk.services(), connections, shutdown.clone())?;
@@ -104,11 +109,13 @@ pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationT
         tracing::warn!("set client_address, so that readers find this server and the nodes count its copy");
     }
     let server = announced.map(|client_address| v1::LogServer { log: file.log, client_address });
-    tokio::select! {
-        _ = shutdown.run_until_cancelled(serving) => (),
-        () = newest.follow(server.as_ref()) => (),
-    }
-    Ok(())
+    let task = tokio::select! {
+        () = shutdown.cancelled() => return Ok(()),
+        _ = serving => "client listener",
+        _ = tiles => "tile listener",
+        () = newest.follow(server.as_ref()) => "cluster follower",
+    };
+    if shutdown.is_cancelled() { Ok(()) } else { Err(NodeError::Failed(Failure::TaskEnded { name: task })) }
 }
 
 /// Finds the log's state in a copy.

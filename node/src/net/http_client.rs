@@ -1,19 +1,22 @@
-//! The HTTP client for outlets and witnesses: requests have a timeout, use no proxy and follow no redirect, and responses have a size limit.
+//! The HTTP client for outlets and witnesses: requests have a timeout, and responses have a size limit.
 
-use std::{error::Error as _, io, iter, path::Path, sync::Arc, time::Duration};
+use std::{
+    error::Error as _,
+    io, iter,
+    path::Path,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use http::{Method, header};
 use http_body_util::{BodyExt as _, Limited};
+use proofline_http::{Destination, Roots};
 use proofline_ledger::Endpoint;
-use reqwest::{Client, Url, redirect};
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring::default_provider,
-    version::{TLS12, TLS13},
-};
-use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use reqwest::{Client, Url};
 use thiserror::Error;
+
+use crate::time::{TlsClock, unix_ns};
 
 /// Size limit of a response body. hyper limits the headers, to about 400 KiB.
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
@@ -104,16 +107,13 @@ impl From<reqwest::Error> for HttpError {
 impl HttpClient {
     /// Trusts the roots of a file, or the system's.
     pub(crate) fn new(trusted: Option<&Path>, timeout: Duration, connections: Connections) -> Result<Self, String> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_protocol_versions(&[&TLS13, &TLS12])
+        let mut tls = proofline_http::tls_config(Roots::of_file(trusted)).map_err(|error| error.to_string())?;
+        tls.time_provider = Arc::new(TlsClock);
+        tls.alpn_protocols.clear();
+
+        let client = proofline_http::client_builder_with(Destination::External, tls)
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots(trusted)?)
-            .with_no_client_auth();
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls)
             .http1_only()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
             .user_agent(USER_AGENT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(usize::from(connections == Connections::KeepAlive));
@@ -156,23 +156,9 @@ async fn read(response: reqwest::Response) -> Option<Bytes> {
 fn retry_after(value: &str) -> Option<Duration> {
     let asked = match value.trim().parse().map(Duration::from_secs) {
         Ok(asked) => asked,
-        Err(_) => httpdate::parse_http_date(value).ok()?.duration_since(std::time::SystemTime::now()).unwrap_or_default(),
+        Err(_) => httpdate::parse_http_date(value).ok()?.duration_since(UNIX_EPOCH + Duration::from_nanos(unix_ns())).unwrap_or_default(),
     };
     Some(asked.min(RETRY_AFTER_MAX))
-}
-
-fn roots(trusted: Option<&Path>) -> Result<RootCertStore, String> {
-    let mut store = RootCertStore::empty();
-    match trusted {
-        Some(path) => {
-            let failed = |error: String| format!("{}: {error}", path.display());
-            for certificate in CertificateDer::pem_file_iter(path).map_err(|error| failed(error.to_string()))? {
-                store.add(certificate.map_err(|error| failed(error.to_string()))?).map_err(|error| failed(error.to_string()))?;
-            }
-        }
-        None => drop(store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
-    }
-    if store.is_empty() { Err("found no root certificate".to_owned()) } else { Ok(store) }
 }
 
 #[cfg(test)]

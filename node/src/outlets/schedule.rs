@@ -47,7 +47,7 @@ impl OutletProtocol {
 pub(super) enum AttemptOutcome {
     /// Acknowledged.
     Delivered,
-    /// Retry, but not before the receiver's `Retry-After`.
+    /// Retry, at the receiver's `Retry-After` if it gave one.
     Retry { error: String, not_before: Option<Duration> },
     /// A retry would not help.
     DeadLetter { error: String },
@@ -144,7 +144,8 @@ pub(super) fn backoff(
             points.find(|at| *at > state.age)? - state.age
         }
     };
-    Some(pause.mul_f64(1.0 + jitter(state)).max(not_before.unwrap_or_default()))
+    // A receiver that names a time knows better than the schedule, unless it would be called without a pause.
+    Some(not_before.map_or_else(|| pause.mul_f64(1.0 + jitter(state)), |asked| asked.max(policy.first)))
 }
 
 fn scaled(seconds: u64, first: Duration) -> Duration {

@@ -34,8 +34,6 @@ struct DeliveryAttempts {
     key_failures: u32,
     first_unix_ns: u64,
     due: Instant,
-    /// From the receiver's `Retry-After`.
-    not_before: Instant,
     held_until: Option<Instant>,
 }
 
@@ -44,10 +42,19 @@ pub(super) struct OutletWorker {
     outlet_id: String,
     post: Option<Arc<HttpClient>>,
     attempts: HashMap<String, DeliveryAttempts>,
+    /// From the receiver's `Retry-After`, which holds for all messages until an operator resumes or changes the outlet.
+    throttle: Option<Throttle>,
     /// An attempt failed since the last success.
     failing: bool,
     /// The last configuration problem that was logged.
     logged_problem: Option<String>,
+}
+
+/// A time in which the receiver wants no request.
+#[derive(Clone, Copy)]
+struct Throttle {
+    until: Instant,
+    outlet_active_since: UnixNanos,
 }
 
 /// What a worker does next.
@@ -59,7 +66,7 @@ enum WorkerStep {
 
 impl OutletWorker {
     pub(super) fn new(dispatcher: OutletDispatcher, outlet_id: String, post: Option<Arc<HttpClient>>) -> Self {
-        Self { dispatcher, outlet_id, post, attempts: HashMap::new(), failing: false, logged_problem: None }
+        Self { dispatcher, outlet_id, post, attempts: HashMap::new(), throttle: None, failing: false, logged_problem: None }
     }
 
     /// Works until the outlet is removed, and returns its id.
@@ -117,6 +124,9 @@ impl OutletWorker {
         let pause = escalation.map_or(RECHECK_INTERVAL, |at| Duration::from_nanos(at.0 - unix_now.0).min(RECHECK_INTERVAL));
         if at.state != OutletState::Active {
             return WorkerStep::Wait(pause);
+        }
+        if let Some(throttle) = self.throttle.filter(|throttle| throttle.until > now && throttle.outlet_active_since == at.active_since) {
+            return WorkerStep::Wait(pause.min(throttle.until - now));
         }
         // Messages without an attempt come first: the receiver may accept them even if it rejected the others.
         let due = |of: &QueuedMessage| self.attempts.get(&of.jti).map(|tried| tried.due);
@@ -189,7 +199,7 @@ impl OutletWorker {
     /// Records an attempt, and when the next one is due.
     fn wait(&mut self, message: &QueuedMessage, pause: Duration, note: impl FnOnce(&mut DeliveryAttempts)) {
         let now = Instant::now();
-        let new = || DeliveryAttempts { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, not_before: now, held_until: None };
+        let new = || DeliveryAttempts { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, held_until: None };
         let tried = self.attempts.entry(message.jti.clone()).or_insert_with(new);
         note(tried);
         tried.due = now + pause;
@@ -208,6 +218,7 @@ impl OutletWorker {
             AttemptOutcome::Pause { error } => (DeliveryResult::Paused, error),
             AttemptOutcome::Disable { error } => (DeliveryResult::Disabled, error),
             AttemptOutcome::Retry { error, not_before } => {
+                self.throttle = not_before.map(|asked| Throttle { until: Instant::now() + asked, outlet_active_since: at.active_since });
                 let since = message.committed.max(at.active_since).0;
                 let age = Duration::from_nanos(unix_ns().saturating_sub(since));
                 let state = RetryState { jti: &message.jti, attempts: tried.attempts, age };
@@ -226,11 +237,7 @@ impl OutletWorker {
                         );
                         self.dispatcher.metrics.outlet_attempt_failed();
                         self.failing = true;
-                        let asked = Instant::now() + not_before.unwrap_or_default();
-                        return self.wait(message, pause, |tried| {
-                            tried.key_failures += u32::from(error == "invalid_key");
-                            tried.not_before = asked;
-                        });
+                        return self.wait(message, pause, |tried| tried.key_failures += u32::from(error == "invalid_key"));
                     }
                     None => (DeliveryResult::DeadLetter, error),
                 }
@@ -261,7 +268,7 @@ impl OutletWorker {
     fn recover(&mut self) {
         if std::mem::take(&mut self.failing) {
             let now = Instant::now();
-            self.attempts.values_mut().for_each(|tried| tried.due = tried.due.min(now.max(tried.not_before)));
+            self.attempts.values_mut().for_each(|tried| tried.due = tried.due.min(now));
         }
     }
 

@@ -25,7 +25,7 @@ impl ApprovalQuota {
         let quota = if collector.payload_bytes_per_hour == 0 { PAYLOAD_BYTES_PER_HOUR_DEFAULT } else { collector.payload_bytes_per_hour };
         let limit = (quota / QUOTA_DIVISOR).max(PAYLOAD_BYTES_MAX as u64);
         let mut guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if guard.0 < now_unix_s / HOUR_S {
+        if guard.0 != now_unix_s / HOUR_S {
             *guard = (now_unix_s / HOUR_S, BTreeMap::new());
         }
         let used = guard.1.entry(collector.collector_id.clone()).or_default();

@@ -145,7 +145,7 @@ impl Vault {
             let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?;
             // A state rolled back by a crash does not have the entry yet.
             let Some(payload) = self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
-            if payload.committed >= retention.cutoff(now) {
+            if payload.retained_from(state)? >= retention.cutoff(now) {
                 is_over = true;
                 break;
             }
@@ -157,7 +157,7 @@ impl Vault {
         if !past.is_empty() {
             let mut batch = WriteBatch::default();
             let deleted = self.remove(&mut batch, tenant, &past)?;
-            self.note_expired(&mut batch, &deleted, now)?;
+            self.note_expired(&mut batch, &deleted)?;
             for (index, digest) in &past {
                 batch.delete_cf(self.family(PLACES)?, super::entries::copy_key(*index, digest));
             }

@@ -85,14 +85,11 @@ impl SubjectKeyFiles {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// Reads a key; `None` if it was never generated, or was destroyed.
+    /// Reads a key; `None` if it was never generated, was destroyed, or is damaged. Its payloads are then fetched again, under a new one.
     fn load(&self, id: KeyId) -> Result<Option<SubjectKey>, VaultError> {
         let path = self.path(id);
         match fs::read(&path) {
-            Ok(bytes) => {
-                let bytes = Zeroizing::new(bytes);
-                SubjectKey::new(&bytes).map(Some).ok_or(VaultError::Damaged { what: "a subject's key file" })
-            }
+            Ok(bytes) => Ok(SubjectKey::new(&Zeroizing::new(bytes))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(VaultError::File { action: "reading", path, source }),
         }

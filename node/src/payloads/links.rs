@@ -2,11 +2,11 @@
 //!
 //! They share their keys with payloads that stay, so they can be decrypted until their rows are deleted and the files are rewritten. Only
 //! then does the erasure count as carried out. Links find the rows: one from each owner and from the session to each payload.
-//! Expired payloads have no links, but stay in files for up to a week, so their key ranges are remembered for longer than that.
+//! Expired payloads have no links, but stay in files until the next purge, so their key ranges are remembered until then.
 
 use std::collections::BTreeMap;
 
-use proofline_ledger::{EntryIndex, ErasureScope, UnixNanos, payloads::ScopeErasure};
+use proofline_ledger::{EntryIndex, ErasureScope, payloads::ScopeErasure};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -21,8 +21,8 @@ use super::{
 
 /// Length of the prefix that the rows under one encryption key share.
 const GENERATION_BYTES: usize = 40;
-/// Days for which the ranges of expired payloads are kept: twice the period of compaction, and the current day.
-const EXPIRED_DAYS: u64 = 15;
+/// Expired rows are purged together once the oldest was deleted this many days ago. A purge may rewrite most files, so it is not daily.
+const PURGE_AFTER_DAYS: u64 = 5;
 const DAY_NS: u64 = 86_400 * 1_000_000_000;
 
 impl Vault {
@@ -91,27 +91,49 @@ impl Vault {
         self.write(batch).map(|()| true)
     }
 
-    /// Adds the key ranges of expired rows to a batch, and the removal of the ranges that compaction has covered by now.
-    pub(super) fn note_expired(&self, batch: &mut WriteBatch, expired: &[DeletedRow], now: UnixNanos) -> Result<(), VaultError> {
-        let today = now.0 / DAY_NS;
+    /// Adds the key ranges of expired rows to a batch.
+    pub(super) fn note_expired(&self, batch: &mut WriteBatch, expired: &[DeletedRow]) -> Result<(), VaultError> {
+        let (today, unlinked) = (self.today(), [Vec::new()]);
         let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
-        for (row, link) in expired.iter().flat_map(|row| row.links.iter().map(move |link| (row, link))) {
-            let key = [&expired_key(today)[..], link, row.generation()].concat();
-            let mut range = match ranges.remove(&key) {
-                Some(range) => range,
-                None => self.row(REWRITES, &key)?.unwrap_or_default(),
-            };
-            row.extend(&mut range);
-            ranges.insert(key, range);
+        for row in expired {
+            for link in if row.links.is_empty() { &unlinked[..] } else { &row.links } {
+                let key = [&expired_key(today)[..], link, row.generation()].concat();
+                let mut range = match ranges.remove(&key) {
+                    Some(range) => range,
+                    None => self.row(REWRITES, &key)?.unwrap_or_default(),
+                };
+                row.extend(&mut range);
+                ranges.insert(key, range);
+            }
         }
+
         for (key, range) in ranges {
             batch.put_cf(self.family(REWRITES)?, key, range.encode_to_vec());
         }
-        let (first, kept) = (expired_key(0), expired_key(today.saturating_sub(EXPIRED_DAYS)));
-        if !self.keys_in(REWRITES, &first, &kept, 1)?.is_empty() {
-            batch.delete_range_cf(self.family(REWRITES)?, first, kept);
-        }
         Ok(())
+    }
+
+    /// Has the next purge rewrite all files. Releases up to 0.3.0 forgot expired rows that files still contained.
+    pub(super) fn note_all_expired(&self) -> Result<(), VaultError> {
+        let everything = RewriteRow { from: vec![0], to: vec![u8::MAX; GENERATION_BYTES + 1], ..RewriteRow::default() };
+        let mut batch = WriteBatch::default();
+        batch.put_cf(self.family(REWRITES)?, expired_key(0), everything.encode_to_vec());
+        self.write(batch)
+    }
+
+    /// Returns the ranges of expired rows, if a purge is due. Today's stay, because the writer may still extend them.
+    pub(super) fn ranges_to_purge(&self) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
+        let (first, today) = (expired_key(0), self.today());
+        if self.keys_in(REWRITES, &first, &expired_key((today + 1).saturating_sub(PURGE_AFTER_DAYS)), 1)?.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let with_row = |key: Vec<u8>| Ok((key.clone(), self.row(REWRITES, &key)?.unwrap_or_default()));
+        self.keys_in(REWRITES, &first, &expired_key(today), usize::MAX)?.into_iter().map(with_row).collect()
+    }
+
+    fn today(&self) -> u64 {
+        self.retention_clock().now() / DAY_NS
     }
 
     /// Returns the key ranges of the expired payloads that a link prefix led to.

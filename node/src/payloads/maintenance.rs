@@ -93,7 +93,7 @@ impl PayloadMaintenance {
         // A round can take long, and the retention can change meanwhile.
         let Some(retention) = payloads::retention(state, &turn.tenant)? else { return Ok(MaintenanceStep::Done) };
         let (from, before) = self.sweeping.remove(&turn.tenant).unwrap_or_default();
-        let swept = vault.sweep(state, &retention, listing::last_committed(state)?, from.as_deref())?;
+        let swept = vault.sweep(state, &retention, vault.retention_time(state)?, from.as_deref())?;
         let held = before + swept.held;
         turn.deleted += swept.deleted;
         turn.skipped += swept.held;

@@ -8,7 +8,7 @@ use std::{
     sync::atomic::Ordering,
 };
 
-use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus, Store, Subject, payloads};
+use proofline_ledger::{CommittedPayload, EntryIndex, Store, Subject, payloads};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 use zeroize::{Zeroize as _, Zeroizing};
@@ -102,7 +102,7 @@ impl Vault {
         if let Some(erasure) = self.erased_by(state, payload)? {
             return Ok(PutOutcome::Erased(erasure));
         }
-        if payload.standing(state)? == RetentionStatus::Past {
+        if self.is_expired(state, payload)? {
             return Ok(PutOutcome::Expired);
         }
         let location = location_key(&payload.tenant, payload.index, &payload.commitment.digest);
@@ -136,7 +136,7 @@ impl Vault {
     }
 
     /// Returns the erasure that covers a payload, according to the state or to this store.
-    fn erased_by(&self, state: &impl Store, payload: &CommittedPayload) -> Result<Option<EntryIndex>, VaultError> {
+    pub(super) fn erased_by(&self, state: &impl Store, payload: &CommittedPayload) -> Result<Option<EntryIndex>, VaultError> {
         if let Some(erasure) = payload.erased_by(state)? {
             return Ok(Some(erasure.index));
         }
@@ -176,7 +176,8 @@ impl Vault {
         }
         let digest = payload.commitment.digest.as_slice().try_into().map_err(|_| VaultError::Damaged { what: PLACES })?;
         let mut removal = WriteBatch::default();
-        self.remove(&mut removal, &payload.tenant, &[(payload.index, digest)])?;
+        let deleted = self.remove(&mut removal, &payload.tenant, &[(payload.index, digest)])?;
+        self.note_expired(&mut removal, &deleted)?;
         self.write(removal).map(|()| false)
     }
 

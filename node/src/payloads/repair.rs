@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus};
+use proofline_ledger::{CommittedPayload, EntryIndex};
 use proofline_proto::{
     content::{batch_len, content_bytes},
     logs,
@@ -72,7 +72,7 @@ enum RepairNeed {
 impl PayloadRepair {
     /// Repairs until shutdown, or until the store fails: then the node ends.
     pub async fn run(self, shutdown: CancellationToken) {
-        if let Some(Err(error)) = shutdown.run_until_cancelled(self.work()).await {
+        if let Some(Err(error)) = shutdown.run_until_cancelled(async { tokio::try_join!(self.work(), self.scrub()) }).await {
             tracing::error!(%error, "the payload store stopped");
             self.failures.report((&error).into());
         }
@@ -154,7 +154,7 @@ impl PayloadRepair {
     async fn with_entry(&self, node: u64, place: &PayloadPlace) -> Result<Option<CommittedPayload>, RepairError> {
         let entry = fetch_entry(&self.peers, node, place).await.map_err(|_| RepairError::RetryLater)?;
         let Some(payload) = entry.and_then(|entry| CommittedPayload::of(&entry, &place.digest)) else { return Ok(None) };
-        Ok(self.blocking(move |_, state| Ok(is_wanted(state, &payload)?.then_some(payload))).await?)
+        Ok(self.blocking(move |vault, state| Ok(vault.is_wanted(state, &payload)?.then_some(payload))).await?)
     }
 
     /// Fetches a batch and stores it. What arrived is kept even if the rest must be retried.
@@ -184,7 +184,7 @@ impl PayloadRepair {
         if is_complete && !is_full { Ok(()) } else { Err(RepairError::RetryLater) }
     }
 
-    async fn blocking<T: Send + 'static>(
+    pub(super) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Vault, &StateDb) -> Result<T, VaultError> + Send + 'static,
     ) -> Result<T, VaultError> {
@@ -199,11 +199,7 @@ fn need(vault: &Vault, state: &StateDb, keys: &mut KeyCache, place: PayloadPlace
     };
     let Some(payload) = CommittedPayload::of(&entry, &place.digest) else { return Ok(RepairNeed::Wait) };
     let is_missing = vault.locate(keys, &payload)?.is_none();
-    Ok(if is_missing && is_wanted(state, &payload)? { RepairNeed::Content(Box::new(payload)) } else { RepairNeed::Nothing })
-}
-
-fn is_wanted(state: &StateDb, payload: &CommittedPayload) -> Result<bool, VaultError> {
-    Ok(payload.subject.is_some() && payload.standing(state)? != RetentionStatus::Past && payload.erased_by(state)?.is_none())
+    Ok(if is_missing && vault.is_wanted(state, &payload)? { RepairNeed::Content(Box::new(payload)) } else { RepairNeed::Nothing })
 }
 
 /// Not synced: the payloads that it counts are durable already, and a crash only repeats some lookups.

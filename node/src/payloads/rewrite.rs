@@ -1,4 +1,4 @@
-//! Compacts the files that contained erased rows, all ranges at once, on a thread of its own so that puts never wait for it.
+//! Compacts the files that contained erased or expired rows, all ranges at once, on a thread of its own so that puts never wait for it.
 //!
 //! A pending-rewrite row stays until no older file remains, write-ahead logs included.
 
@@ -25,14 +25,14 @@ const FILE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Vault {
-    /// Compacts the files that contain erased rows, once for all pending erasures. Call it from one thread other than the writer. Returns
-    /// `false` if old files still exist, in which case the caller must retry.
+    /// Compacts the files that contain erased rows, once for all pending erasures, and those with expired rows when a purge is due. Call it
+    /// from one thread other than the writer. Returns `false` if old files still exist, in which case the caller must retry.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn rewrite(&self) -> Result<bool, VaultError> {
-        let (subjects, linked) =
-            (self.rewrites(ErasureStage::RewriteFiles, usize::MAX)?, self.rewrites(ErasureStage::RewriteRange, usize::MAX)?);
+        let subjects = self.rewrites(ErasureStage::RewriteFiles, usize::MAX)?;
+        let linked = [self.rewrites(ErasureStage::RewriteRange, usize::MAX)?, self.ranges_to_purge()?].concat();
         let waiting = [&subjects[..], &linked].concat();
         let Some((key, row)) = waiting.first() else { return Ok(true) };
         // Rewrite one row so that there is something to flush, which also rotates the write-ahead log.

@@ -28,6 +28,8 @@ const LINK_PREFIX: [u8; 2] = [0xff, 0xfe];
 pub(super) const STORE: &[u8] = &[0xff, 0xfd, 0];
 /// The key of the [`RepairRow`].
 pub(super) const REPAIR: &[u8] = &[0xff, 0xfd, 1];
+/// The key of the retention clock's row.
+pub(super) const CLOCK: &[u8] = &[0xff, 0xfd, 2];
 
 const ID_CONTEXT: &str = "proofline/v1 payload subject";
 
@@ -149,7 +151,8 @@ pub(super) enum ErasureStage {
     DeleteLinked = 2,
     /// The files that contained such rows must be compacted. One row per key range.
     RewriteRange = 3,
-    /// No work, unless an erasure comes: expired rows that files may still contain. One row per day, link prefix and encryption key.
+    /// Expired rows that files may still contain, until a purge or an erasure compacts them. One row per day, link prefix and encryption
+    /// key.
     Expired = 4,
 }
 

@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use proofline_ledger::{CommittedPayload, EntryIndex, Store, payloads};
+use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus, Store, UnixNanos, listing, payloads};
 use prost::Message;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rocksdb::{
@@ -14,11 +14,11 @@ use rocksdb::{
 use zeroize::Zeroizing;
 
 use super::{
-    DiskReserve, VaultError,
+    DiskReserve, RetentionClock, VaultError,
     keys::{KeyCache, KeyId, SubjectKey, SubjectKeyFiles},
     rows::{
-        ARRIVALS, ArrivalRow, ERASED, FAMILIES, LocationRow, PAYLOADS, PLACES, PlainRow, STORE, StoreRow, TOTALS, TotalsRow, entry_of,
-        location_key, payload_key, seal_context, tenant_prefix,
+        ARRIVALS, ArrivalRow, CLOCK, ERASED, FAMILIES, LocationRow, PAYLOADS, PLACES, PlainRow, STORE, StoreRow, TOTALS, TotalsRow,
+        entry_of, location_key, payload_key, seal_context, tenant_prefix,
     },
 };
 use crate::storage::sst::{self, Filter};
@@ -34,8 +34,6 @@ const OPEN_FILES_MAX: i32 = 128;
 const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 /// Level-0 file counts at which writes slow down and stop. They are high because a rewrite can delay compaction.
 const LEVEL_ZERO_TRIGGERS: [i32; 2] = [200, 400];
-/// Expired payloads leave the SST files within this time.
-const PERIODIC_COMPACTION_S: u64 = 7 * 86_400;
 
 /// A decrypted payload.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,6 +65,7 @@ pub struct Vault {
     synced: WriteOptions,
     root: PathBuf,
     reserve: DiskReserve,
+    retention_clock: RetentionClock,
 }
 
 impl Vault {
@@ -89,7 +88,18 @@ impl Vault {
         synced.set_sync(true);
         let (keys, root) = (SubjectKeyFiles::open(root.join("keys"))?, root.to_owned());
         let (last_number, is_backfilled) = (AtomicU64::new(0), AtomicBool::new(false));
-        let mut vault = Self { db, keys, last_number, is_backfilled, incarnation: Vec::new(), synced, root, reserve };
+        let mut vault = Self {
+            db,
+            keys,
+            last_number,
+            is_backfilled,
+            incarnation: Vec::new(),
+            synced,
+            root,
+            reserve,
+            retention_clock: RetentionClock::resume(None),
+        };
+        vault.retention_clock = RetentionClock::resume(vault.row(PLACES, CLOCK)?);
         let last =
             vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().map(arrival).transpose()?.map(|(number, _)| number);
         let mut store = vault.store_row()?;
@@ -133,6 +143,36 @@ impl Vault {
     /// [`VaultError`] when the file system cannot be queried.
     pub fn available_bytes(&self) -> Result<u64, VaultError> {
         self.reserve.available_bytes(&self.root)
+    }
+
+    /// Returns the clock that limits how far retention counts.
+    #[must_use]
+    pub fn retention_clock(&self) -> &RetentionClock {
+        &self.retention_clock
+    }
+
+    /// Stores the retention clock, if it runs. Not synced: after a crash it is only a little behind.
+    ///
+    /// # Errors
+    /// [`VaultError`] when the disk fails.
+    pub fn save_retention_clock(&self) -> Result<(), VaultError> {
+        let Some(row) = self.retention_clock.read() else { return Ok(()) };
+        self.db.put_cf(self.family(PLACES)?, CLOCK, row.encode_to_vec()).map_err(|error| VaultError::database("writing", error))
+    }
+
+    /// Returns the time from which retention counts back. It is never after the committed time, so a hold in the log comes in time.
+    pub(super) fn retention_time(&self, state: &impl Store) -> Result<UnixNanos, VaultError> {
+        Ok(listing::last_committed(state)?.min(UnixNanos(self.retention_clock.now())))
+    }
+
+    /// Returns whether a payload is past its retention, and no hold keeps it.
+    pub(crate) fn is_expired(&self, state: &impl Store, payload: &CommittedPayload) -> Result<bool, VaultError> {
+        Ok(payload.standing_at(state, self.retention_time(state)?)? == RetentionStatus::Past)
+    }
+
+    /// Returns whether a payload may be stored.
+    pub(crate) fn is_wanted(&self, state: &impl Store, payload: &CommittedPayload) -> Result<bool, VaultError> {
+        Ok(payload.subject.is_some() && !self.is_expired(state, payload)? && self.erased_by(state, payload)?.is_none())
     }
 
     /// Decrypts a payload; `None` if it or its key is missing.
@@ -285,7 +325,6 @@ fn family_options(cache: &Cache, name: &str) -> Options {
     // Each new payload is looked up in these two first, and is usually in neither.
     let filter = if [PLACES, ERASED].contains(&name) { Filter::Bloom } else { Filter::None };
     options.set_block_based_table_factory(&sst::block_options(cache, filter));
-    options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_S);
     options.set_max_compaction_bytes(COMPACTION_BYTES_MAX);
     let [slowed_down, stopped] = LEVEL_ZERO_TRIGGERS;
     options.set_level_zero_slowdown_writes_trigger(slowed_down);

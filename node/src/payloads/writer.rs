@@ -6,6 +6,7 @@ use std::{
     io,
     sync::{
         Arc,
+        atomic::{AtomicU64, Ordering},
         mpsc::{SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
@@ -13,11 +14,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use proofline_ledger::listing;
 use proofline_proto::{clock, content::PAYLOAD_BATCH_MAX, v1};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch},
-    time::{Instant, MissedTickBehavior},
-};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, VerifiedPayload, approval_quota::ApprovalQuota, vault::Vault};
@@ -25,6 +24,7 @@ use crate::{
     failure::FailureReporter,
     raft::{clock_guard::unix_ns, replica::Progress},
     storage::state::StateStore,
+    time::nanos,
 };
 
 /// Concurrency limit for client requests: each holds its content in memory.
@@ -35,6 +35,7 @@ const NODES_MAX: usize = 16;
 const QUEUE_CAPACITY: usize = 64;
 /// Interval between sweeps for expired payloads.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A write takes no further request once it has this many bytes of content.
 const WRITE_BYTES_MAX: usize = 8 << 20;
 
@@ -57,6 +58,7 @@ pub struct Payloads {
     held: Arc<ArcSwap<BTreeMap<String, u64>>>,
     approval_quota: Arc<ApprovalQuota>,
     repair_cursors: Arc<ArcSwap<Vec<v1::PayloadReached>>>,
+    damaged: Arc<AtomicU64>,
 }
 
 /// The store's single writer, before its thread starts.
@@ -84,6 +86,15 @@ impl PayloadWriter {
             }
             tracing::info!(erased, "erasures were carried out before serving");
         }
+        // A store that was upgraded has deleted by the committed time so far.
+        if let (None, committed @ 1..) = (vault.retention_clock().read(), listing::last_committed(&*state.view())?.0) {
+            if vault.last_number() > 0 {
+                vault.note_all_expired()?;
+            }
+            vault.retention_clock().start_at(committed);
+            vault.save_retention_clock()?;
+        }
+
         let (vault, held) = (Arc::new(vault), Arc::<ArcSwap<_>>::default());
         let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
         let payloads = Payloads {
@@ -94,6 +105,7 @@ impl PayloadWriter {
             held: Arc::clone(&held),
             approval_quota: Arc::default(),
             repair_cursors: Arc::default(),
+            damaged: Arc::default(),
         };
         Ok((Self { vault, state, requests, failures, chores: PayloadMaintenance::default(), held }, payloads))
     }
@@ -112,7 +124,7 @@ impl PayloadWriter {
     }
 
     fn serve(mut self, rewriter: Rewriter) {
-        let worked = self.work(&rewriter);
+        let worked = self.work(&rewriter).and_then(|()| self.vault.save_retention_clock());
         rewriter.stop(&self.vault);
         if let Err(error) = worked {
             tracing::error!(%error, "the payload store stopped");
@@ -137,6 +149,7 @@ impl PayloadWriter {
             loop {
                 match request {
                     Ok(WriterRequest::Sweep) => {
+                        self.vault.save_retention_clock()?;
                         self.chores.sweep(&*self.state.view())?;
                         rewriter.wake();
                     }
@@ -186,7 +199,7 @@ impl PayloadWriter {
     }
 }
 
-/// The background thread that compacts files after erasures.
+/// The background thread that compacts files after erasures, and purges expired payloads.
 struct Rewriter {
     wake: SyncSender<()>,
     stopping: CancellationToken,
@@ -198,11 +211,13 @@ impl Rewriter {
         let (wake, woken) = sync_channel(1);
         let stopping = CancellationToken::new();
         let is_stopping = stopping.clone();
+        let inherit_clock = clock::inheritance();
         let work = move || {
+            inherit_clock();
             while woken.recv().is_ok() {
                 match vault.rewrite() {
                     Ok(true) => (),
-                    Ok(false) => tracing::info!("files from before an erasure still exist: they will be rewritten later"),
+                    Ok(false) => tracing::info!("files with erased or expired payloads still exist: they will be rewritten later"),
                     Err(_) if is_stopping.is_cancelled() => return,
                     Err(error) => {
                         tracing::error!(%error, "cannot rewrite files of the payload store");
@@ -252,6 +267,15 @@ impl Payloads {
         v1::PayloadProgress { incarnation: self.vault.incarnation().to_vec(), last: self.vault.last_number(), reached }
     }
 
+    /// Returns how many payloads are known to be damaged here.
+    pub(crate) fn damaged(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_damaged(&self, count: u64) {
+        self.damaged.store(count, Ordering::Relaxed);
+    }
+
     /// Acquires a permit for a client's request; `None` at the concurrency limit.
     #[must_use]
     pub fn admit_client(&self) -> Option<OwnedSemaphorePermit> {
@@ -283,30 +307,30 @@ impl Payloads {
         self.held.load().get(tenant).copied().unwrap_or(0)
     }
 
-    /// Triggers erasures as they are applied, and periodic sweeps, until shutdown.
+    /// Triggers erasures as they are applied, and a sweep whenever a minute has passed, until shutdown.
     pub async fn follow(self, mut progress: watch::Receiver<Progress>, shutdown: CancellationToken) {
-        let mut sweeps = tokio::time::interval_at(Instant::now() + SWEEP_INTERVAL, SWEEP_INTERVAL);
-        sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut known = None;
+        let clock = self.vault.retention_clock();
+        let (mut known, mut swept) = (None, (clock.now(), progress.borrow().last_committed.0));
         loop {
             let now = *progress.borrow_and_update();
             let seen = (now.erasures, now.taken);
-            if known != Some(seen) {
-                known = Some(seen);
-                if self.requests.send(WriterRequest::CatchUp).await.is_err() {
+            if known.replace(seen) != Some(seen) && self.requests.send(WriterRequest::CatchUp).await.is_err() {
+                return;
+            }
+
+            // After a sleep or a quiet hour the committed time follows the clock a moment later.
+            let times = (clock.now(), now.last_committed.0);
+            if times.0.abs_diff(swept.0).max(times.1.abs_diff(swept.1)) >= nanos(SWEEP_INTERVAL) {
+                swept = times;
+                if self.requests.send(WriterRequest::Sweep).await.is_err() {
                     return;
                 }
             }
-            let request = tokio::select! {
+
+            tokio::select! {
                 () = shutdown.cancelled() => return,
-                changed = progress.wait_for(|now| (now.erasures, now.taken) != seen) => match changed {
-                    Ok(_) => continue,
-                    Err(_) => return,
-                },
-                _ = sweeps.tick() => WriterRequest::Sweep,
-            };
-            if self.requests.send(request).await.is_err() {
-                return;
+                changed = progress.wait_for(|now| (now.erasures, now.taken) != seen) => if changed.is_err() { return },
+                () = tokio::time::sleep(POLL_INTERVAL) => (),
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The clock guard: a node whose clock disagrees with its peers' accepts no writes and steps down as leader.
 //!
 //! Committed time never goes backwards, so one write under a clock that is a year ahead would freeze time for a year. A verdict is valid
-//! only until this clock is stepped; then the skew is measured again.
+//! only until this clock follows a step; then the skew is measured again. A large step is [held back](crate::time), unless the other voters
+//! show that it is a correction.
 
 use std::{
     collections::BTreeMap,
@@ -16,8 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 pub use crate::time::unix_ns;
 use crate::{
-    raft::{peer_client::Peers, peer_monitor::ProbeRound, replica::Raft},
-    time::{CLOCK_SKEW_MAX_NS, ClockInstant},
+    raft::{
+        peer_client::Peers,
+        peer_monitor::ProbeRound,
+        replica::{Progress, Raft},
+    },
+    time::{self, CLOCK_SKEW_MAX_NS, ClockInstant},
 };
 
 /// Older measurements are stale.
@@ -115,6 +120,7 @@ impl fmt::Debug for WallClock {
 pub async fn guard(
     peers: Peers,
     mut rounds: watch::Receiver<ProbeRound>,
+    progress: watch::Receiver<Progress>,
     reading: watch::Sender<ClockStatus>,
     shutdown: CancellationToken,
 ) {
@@ -135,6 +141,11 @@ pub async fn guard(
         offsets.retain(|node_id, measured: &mut ClockOffsetSample| voters.contains(node_id) && measured.at.elapsed() < SAMPLE_TTL);
         let seen: Vec<i128> = offsets.values().map(|measured| measured.offset_ns).collect();
         reading.send_replace(ClockStatus { verdict: judge(&seen, voters.len()), at, median_ns: median(&seen, voters.len()) });
+
+        let committed_ns = i128::from(progress.borrow().last_committed.0) - i128::from(unix_ns());
+        if time::held_step_ns().is_some_and(|step| is_correction(step, &seen, voters.len(), committed_ns) && time::accept_step(step)) {
+            tracing::info!("this machine's clock was set to the time of the other voters: following it");
+        }
     }
 }
 
@@ -169,6 +180,13 @@ pub async fn step_down_on_skew(
         raft.runtime_config().heartbeat(!disagrees);
         aside.send_replace(disagrees);
     }
+}
+
+/// Returns whether a step leads to the time that the other voters keep. One of them suffices for a step back that does not lead before the
+/// committed time, which is `committed_ns` ahead of this clock.
+fn is_correction(step_ns: i128, offsets: &[i128], voters: usize, committed_ns: i128) -> bool {
+    let agreeing = offsets.iter().filter(|offset| (**offset - step_ns).abs() <= CLOCK_SKEW_MAX_NS).count();
+    agreeing > if (committed_ns - CLOCK_SKEW_MAX_NS..0).contains(&step_ns) { 0 } else { voters / 2 }
 }
 
 /// Judges the offsets of the other voters' clocks against this one, whose own offset is 0.
@@ -229,6 +247,14 @@ mod tests {
     fn of_two_clocks_nobody_knows_which_is_right() {
         assert_eq!(judge(&[YEAR], 3), ClockVerdict::Disagrees);
         assert_eq!(judge(&[9_000_000_000], 3), ClockVerdict::Agrees);
+    }
+
+    #[test]
+    fn a_step_is_followed_only_to_the_time_that_others_keep() {
+        assert!(!is_correction(YEAR, &[0, 0], 3, -YEAR) && !is_correction(-YEAR, &[0, 0], 3, -YEAR) && !is_correction(YEAR, &[], 1, -YEAR));
+        assert!(!is_correction(YEAR, &[YEAR, 0], 3, -YEAR), "one node has started under the wrong clock");
+        assert!(is_correction(YEAR, &[YEAR, YEAR], 3, -YEAR) && is_correction(-YEAR, &[-YEAR], 3, -YEAR));
+        assert!(!is_correction(-YEAR, &[-YEAR, 0], 3, 0), "one node has started under a clock that is behind the ledger");
     }
 
     #[test]

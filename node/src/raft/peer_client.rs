@@ -11,11 +11,12 @@ use proofline_proto::peer::{
 };
 use proofline_proto::{
     Reason, peer,
-    v1::{GetErasureRequest, NodeErasure, PayloadResult, PayloadStatus, StateCommitment},
+    v1::{AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, PayloadResult, PayloadStatus, StateCommitment},
 };
 use tonic::{Status, Streaming, transport::Channel};
 
 use crate::{
+    member::AddressBook,
     net::{
         status::retryable_status,
         tls::{self, Transport},
@@ -56,6 +57,7 @@ pub struct Peers {
     transport: Transport,
     directories: DirectoryIds,
     silence: LeaderSilence,
+    addresses: AddressBook,
     channels: Arc<ArcSwap<BTreeMap<u64, CachedChannel>>>,
 }
 
@@ -63,7 +65,13 @@ impl Peers {
     /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells whether the leader is silent.
     #[must_use]
     pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: DirectoryIds, silence: LeaderSilence) -> Self {
-        Self { node_id, raft, transport, directories, silence, channels: Arc::default() }
+        Self { node_id, raft, transport, directories, silence, addresses: AddressBook::default(), channels: Arc::default() }
+    }
+
+    /// Calls the members at their configured addresses.
+    #[must_use]
+    pub fn with_addresses(self, addresses: AddressBook) -> Self {
+        Self { addresses, ..self }
     }
 
     /// Returns the id of this node.
@@ -85,7 +93,7 @@ impl Peers {
     /// Returns every member with its address, as this node knows the membership.
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
-        self.raft.metrics().borrow().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
+        self.raft.metrics().borrow().membership_config.nodes().map(|(id, member)| (*id, self.addresses.locate(*id, member))).collect()
     }
 
     /// Forwards a submission to the leader.
@@ -111,6 +119,11 @@ impl Peers {
     /// Asks a voter to start an election.
     pub(crate) async fn take_over(&self, voter: u64, request: peer::TakeOverRequest) -> Result<(), Status> {
         self.client(voter)?.take_over(self.directories.request(voter, request)).await.map(drop)
+    }
+
+    /// Tells a member that its system clock is right.
+    pub(crate) async fn accept_clock(&self, node: u64, request: AcceptClockRequest) -> Result<NodeClock, Status> {
+        Ok(self.client(node)?.accept_clock(request).await?.into_inner())
     }
 
     /// Asks a voter to cosign.

@@ -73,12 +73,6 @@ fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
     )
 }
 
-impl From<&MemberEntry> for Member {
-    fn from(entry: &MemberEntry) -> Self {
-        Self { name: entry.name.clone(), peer_address: entry.peer_address.clone(), client_address: entry.client_address.clone() }
-    }
-}
-
 /// How a new node comes into its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitMode {

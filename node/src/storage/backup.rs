@@ -3,14 +3,13 @@
 mod replay;
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
-use proofline_proto::{content::SEALED_NONCE_BYTES, logs, v1};
+use proofline_payload_backup::BackupFiles;
+use proofline_proto::{logs, v1};
 use prost::Message;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use zeroize::Zeroizing;
 
 use super::archive::read;
 
@@ -26,15 +25,6 @@ fn damaged(path: &Path) -> io::Error {
 
 fn decoded<T: Message + Default>(path: &Path) -> io::Result<T> {
     T::decode(&read(path)?[..]).map_err(|_| damaged(path))
-}
-
-/// Lists the files of a directory that have an extension, in order.
-fn files(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
-    let listed = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>());
-    let mut paths = listed.map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", directory.display())))?;
-    paths.retain(|path| path.extension().is_some_and(|it| it == extension));
-    paths.sort();
-    Ok(paths)
 }
 
 impl BackupReader {
@@ -65,40 +55,17 @@ impl BackupReader {
         (0..).zip(&self.heads).map(size).collect()
     }
 
-    pub(crate) fn has_payloads(&self) -> bool {
-        self.root.join("payloads/progress").exists()
+    pub(crate) fn payloads(&self) -> BackupFiles {
+        BackupFiles { root: self.root.clone() }
     }
 
     /// Checks that a directory holds the keys of this backup's payloads.
     pub(crate) fn check_payload_keys(&self, keys: &Path) -> io::Result<()> {
-        if !self.has_payloads() {
+        if !self.payloads().exist() {
             return Err(io::Error::other(format!("{} was made without --payloads", self.root.display())));
         }
-        let progress: v1::PayloadBackupProgress = decoded(&self.root.join("payloads/progress"))?;
-        if read(&keys.join("id"))? == progress.key_directory_id {
-            return Ok(());
-        }
-        Err(io::Error::other(format!("{} holds the keys of another backup", keys.display())))
-    }
-
-    /// Decrypts each file of payloads whose key still exists. They are not verified: compare each with its commitment.
-    pub(crate) fn each_payload_file<E: From<io::Error>>(
-        &self,
-        keys: &Path,
-        mut take: impl FnMut(&Path, Vec<v1::UploadedPayload>) -> Result<(), E>,
-    ) -> Result<(), E> {
-        for key_file in files(keys, "key")? {
-            let key = UnboundKey::new(&CHACHA20_POLY1305, &Zeroizing::new(read(&key_file)?)).map_err(|_| damaged(&key_file))?;
-            let (key, folder) = (LessSafeKey::new(key), self.root.join("payloads").join(key_file.file_stem().unwrap_or_default()));
-            // A file counts once its index is written.
-            for path in files(&folder, "index")?.into_iter().map(|index| index.with_extension("sealed")) {
-                let mut sealed = Zeroizing::new(read(&path)?);
-                let opened = sealed.split_first_chunk_mut::<SEALED_NONCE_BYTES>().and_then(|(nonce, ciphertext)| {
-                    v1::SealedPayloads::decode(&*key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), ciphertext).ok()?)
-                        .ok()
-                });
-                take(&path, opened.ok_or_else(|| damaged(&path))?.payloads)?;
-            }
+        if !self.payloads().belong_to(keys)? {
+            return Err(io::Error::other(format!("{} does not hold the keys of this backup", keys.display())));
         }
         Ok(())
     }

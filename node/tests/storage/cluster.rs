@@ -185,6 +185,10 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn accept_clock(&self, _: Request<v1::AcceptClockRequest>) -> Result<Response<v1::NodeClock>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn exchange_checkpoint(
         &self,
         _: Request<message::PublishedCheckpoint>,

@@ -226,7 +226,12 @@ fn truth(node: &Node) -> v1::StateCommitment {
     let mut index = KeyIndex::open(&*state).unwrap();
     index.advance(&*state, head.size).unwrap();
     assert_ne!(index.root(), Hash::ZERO, "there are keys");
-    v1::StateCommitment { size: head.size.0, map_root: index.root().0.to_vec(), state_digest: head.state_digest.0.to_vec() }
+    v1::StateCommitment {
+        size: head.size.0,
+        map_root: index.root().0.to_vec(),
+        state_digest: head.state_digest.0.to_vec(),
+        clock_unix_ns: 0,
+    }
 }
 
 async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommitment) -> Vec<(Failure, CosignError)> {

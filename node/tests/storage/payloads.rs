@@ -29,7 +29,9 @@ impl PayloadFixture {
     }
 
     fn open(&self) -> Vault {
-        Vault::open(self.root.path(), DiskReserve::Bytes(0)).unwrap()
+        let vault = Vault::open(self.root.path(), DiskReserve::Bytes(0)).unwrap();
+        vault.retention_clock().start_at(u64::MAX);
+        vault
     }
 
     /// Appends an event of a subject that commits to a content.

@@ -84,8 +84,9 @@ impl Approvals {
         };
         let row = Approval::requested_by(entry);
         let key = (row.request.session.clone(), digest);
-        let is_pending =
-            |known: &Approval| known.decision == UNANSWERED && row.requested_unix_ns - known.requested_unix_ns <= REQUEST_LIFETIME_NS;
+        // A request that is dated later has ended with a repair of time.
+        let age = |known: &Approval| row.requested_unix_ns.checked_sub(known.requested_unix_ns);
+        let is_pending = |known: &Approval| known.decision == UNANSWERED && age(known).is_some_and(|age| age <= REQUEST_LIFETIME_NS);
         if !self.latest.get(&key).and_then(|at| self.rows.get(*at)).is_some_and(is_pending) {
             self.latest.insert(key, self.rows.len());
             self.rows.push(row);

@@ -33,7 +33,7 @@ pub(crate) struct AuditBuilder {
     changes: Changes,
     gaps: Gaps,
     sessions: Sessions,
-    /// The origin and the commit time of the oldest genesis.
+    /// The origin and the earliest true time of the oldest genesis.
     ledger: Option<(String, u64)>,
     has_own_entry: bool,
     has_collector: bool,
@@ -72,9 +72,9 @@ impl AuditBuilder {
 
     /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
-        let (EntryKinds { tenant, kinds }, placement) = (EntryKinds::of(entry, exact), Placement::of(entry, &self.query));
+        let (EntryKinds { tenant, kinds }, placement) = (EntryKinds::of(entry, exact), self.proof.placement(entry, &self.query));
         if let (Body::Genesis(genesis), None) = (&entry.body, &self.ledger) {
-            self.ledger = Some((proofline_proto::logs::split(&genesis.origin).0.to_owned(), entry.committed_unix_ns));
+            self.ledger = Some((proofline_proto::logs::split(&genesis.origin).0.to_owned(), self.proof.earliest(entry)));
         }
         self.has_own_entry |= tenant.as_ref() == Some(&self.query.tenant_id) && kinds != [EntryKind::Read];
         self.has_collector |= entry.event.is_some() && placement != Placement::After;

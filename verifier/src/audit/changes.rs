@@ -92,7 +92,7 @@ fn cells(action: &Action) -> Option<(&'static str, String, String, &str)> {
         Action::RegisterNode(it) => ("ledger", optional(it.node.as_ref().map(|node| &node.name)), none(), ""),
         Action::RetireNode(it) => ("ledger", format!("node {}", it.node_id), none(), &it.reason),
         Action::RaiseApplyVersion(it) => ("ledger", none(), format!("version {}", it.to), &it.reason),
-        Action::EndLog(it) => ("ledger", none(), none(), &it.reason),
+        Action::EndLog(it) => ("ledger", none(), optional(it.time_repair.map(|_| "time set back")), &it.reason),
         Action::ConfirmRecovery(it) => ("ledger", none(), none(), &it.reason),
         Action::StageRules(_)
         | Action::SealSession(_)

@@ -82,6 +82,10 @@ impl Audit {
         self.proof.commitment
     }
 
+    pub(crate) fn proof(&self) -> &RecordProof {
+        &self.proof
+    }
+
     /// Returns the number of pages in the file.
     #[must_use]
     pub fn pages(&self) -> u64 {

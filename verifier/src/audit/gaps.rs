@@ -27,6 +27,7 @@ const COLUMNS: [Column; 7] = [
 enum GapKind {
     Lost,
     Equivocation,
+    Misdated,
     NotFounded,
     NoRules,
     Undecided,
@@ -41,6 +42,7 @@ impl GapKind {
         match self {
             Self::Lost => "entries lost",
             Self::Equivocation => "collector signed twice",
+            Self::Misdated => "entries misdated",
             Self::NotFounded => "time before the ledger began",
             Self::NoRules => "no rules in force",
             Self::Undecided => "ran without a decision",
@@ -159,6 +161,19 @@ impl Gaps {
             );
         }
         let end_unix_ns = if query.to_unix_ns == 0 { u64::MAX } else { query.to_unix_ns };
+        for stretch in
+            proof.misdated.iter().filter(|stretch| query.from_unix_ns <= stretch.until_unix_ns && stretch.after_unix_ns < end_unix_ns)
+        {
+            let details =
+                "the nodes' clocks were wrong: all entries of this time count for the period, and their times and durations are false";
+            add(
+                GapKind::Misdated,
+                (stretch.after_unix_ns, stretch.until_unix_ns),
+                format!("log {}", stretch.log),
+                None,
+                details.to_owned(),
+            );
+        }
         let lacks_log = proof.unproven_before.iter().chain(&proof.unproven).any(|stretch| matches!(stretch, Unproven::Log(_)));
         if !lacks_log && (1..founded_unix_ns).contains(&query.from_unix_ns) {
             let times = (query.from_unix_ns, founded_unix_ns.min(end_unix_ns));

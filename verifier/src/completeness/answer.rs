@@ -93,6 +93,8 @@ struct AnswerState {
     entries: u64,
     /// The window ends at the query's end time, not merely at the end of the commitment or checkpoint.
     shows_end: bool,
+    /// Misdated entries outside the window may be of the query's time.
+    omits_misdated: bool,
 }
 
 impl AnswerVerifier {
@@ -156,6 +158,7 @@ impl AnswerVerifier {
             let most = limit(answer.commitment.as_ref(), &answer.question, self.checkpoint.size);
             window::verify(&answer.question, self.checkpoint.size.0, most, &shown)?;
             answer.shows_end = window::shows_end(&answer.question, most, &shown);
+            answer.omits_misdated = window::omits_misdated(&answer.question, &self.checkpoint, &shown);
         }
         let listed = answer.take(page, &shown, &bounds)?;
         answer.check_nothing_else(&shown, &listed, &bounds)?;
@@ -198,6 +201,7 @@ impl AnswerState {
             boundary_entries: BTreeMap::new(),
             entries: 0,
             shows_end: true,
+            omits_misdated: false,
         })
     }
 
@@ -385,6 +389,9 @@ impl AnswerState {
     }
 
     fn extent(&mut self, has_ended: bool) -> AnswerExtent {
+        if has_ended && self.omits_misdated {
+            return AnswerExtent::CutShort { list: None, from: self.question.to.0 };
+        }
         if self.question.starts.is_empty() {
             return if has_ended { AnswerExtent::Complete } else { AnswerExtent::CutShort { list: None, from: self.next.0 } };
         }

@@ -22,6 +22,7 @@ use super::page_entries::AnswerEntry;
 use super::sample::sample_positions;
 use super::segment::LogSegment;
 use crate::coordinate::{EntryIndex, TreeSize};
+use crate::entry::LogEntry;
 use crate::trust::VerifiedCheckpoint;
 
 /// A part of the log whose entries are not proven to be all in the file.
@@ -58,6 +59,10 @@ pub(crate) struct RecordProof {
     pub(crate) unproven_before: Vec<Unproven>,
     pub(crate) unproven_after: Vec<Unproven>,
     pub(crate) losses: Vec<PeriodLoss>,
+    /// The repairs of time that the file shows, oldest first.
+    pub(crate) misdated: Vec<v1::MisdatedStretch>,
+    /// The commit time of the first entry after the period, if that is in the newest log.
+    pub(crate) next_unix_ns: Option<u64>,
     /// The period's events by activity. It includes the node's own counts for what is unproven.
     pub(crate) activity: BTreeMap<String, ActivityTally>,
     /// The period's events that no activity counts.
@@ -74,6 +79,7 @@ pub(crate) struct RecordProof {
 #[derive(Debug)]
 pub(crate) struct RecordVerifier<'a> {
     query: &'a v1::TenantQuery,
+    repairs: Vec<v1::MisdatedStretch>,
     logs: Vec<LogRecord>,
     pages: u64,
 }
@@ -86,7 +92,12 @@ enum Stratum<'a> {
 
 impl<'a> RecordVerifier<'a> {
     pub(crate) fn new(query: &'a v1::TenantQuery) -> Self {
-        Self { query, logs: Vec::new(), pages: 0 }
+        Self { query, repairs: Vec::new(), logs: Vec::new(), pages: 0 }
+    }
+
+    /// Applies the repairs of time that the file's own genesis entries show. The tables must not depend on the reader's policy.
+    pub(crate) fn after_repairs(self, repairs: Vec<v1::MisdatedStretch>) -> Self {
+        Self { repairs, ..self }
     }
 
     /// Verifies the next page under the checkpoint of its log, which came in `note`, and returns its entries.
@@ -98,7 +109,8 @@ impl<'a> RecordVerifier<'a> {
         note: &[u8],
     ) -> Result<Vec<AnswerEntry>, RecordError> {
         if self.logs.last().is_none_or(|last| last.checkpoint.log() < checkpoint.log()) {
-            self.logs.push(LogRecord::new(checkpoint, note, page.commitment_index));
+            let misdated = v1::MisdatedStretch::of_log(checkpoint.log(), self.repairs.iter().copied());
+            self.logs.push(LogRecord::new(checkpoint, note, page.commitment_index, misdated));
         }
         let log = self.logs.last_mut().ok_or(RecordError::CutShort(0))?;
         let entries = log.push(page, self.pages, self.query)?;
@@ -117,7 +129,8 @@ impl<'a> RecordVerifier<'a> {
         }
         let period = self.period();
         let sample_end = sample.map(|sample| sample.before_index).filter(|index| *index != 0).unwrap_or(u64::MAX);
-        let (mut proof, mut strata) = (RecordProof { pages: self.pages, ..RecordProof::default() }, Vec::new());
+        let (mut proof, mut strata) =
+            (RecordProof { pages: self.pages, misdated: self.repairs.clone(), ..RecordProof::default() }, Vec::new());
         for number in 0..=newest {
             let Some(log) = self.logs.iter().find(|log| log.checkpoint.log() == number) else {
                 proof.add_missing_log(number, &period);
@@ -284,7 +297,23 @@ impl RecordProof {
         });
         self.commitment = log.commitment.map(|commitment| (commitment.index, commitment.size));
         self.reaches_end = period.end <= covered.end;
-        self.covered_unix_ns = log.entries_in(covered).last().map_or(self.covered_unix_ns, |last| last.unix_ns);
+        self.next_unix_ns = log.entries.iter().find(|entry| entry.index == period.end).map(|entry| entry.unix_ns);
+        let latest = |unix_ns| log.misdated.map_or(unix_ns, |stretch| stretch.latest(unix_ns));
+        self.covered_unix_ns = log.entries_in(covered).last().map_or(self.covered_unix_ns, |last| latest(last.unix_ns));
+    }
+
+    pub(crate) fn placement(&self, entry: &LogEntry, query: &v1::TenantQuery) -> Placement {
+        Placement::of(entry, query, self.misdated_in(logs::log_of(entry.index.0)))
+    }
+
+    /// Returns the earliest time at which an entry may have been written.
+    pub(crate) fn earliest(&self, entry: &LogEntry) -> u64 {
+        let misdated = self.misdated_in(logs::log_of(entry.index.0));
+        misdated.map_or(u64::MAX, |stretch| stretch.after_unix_ns).min(entry.committed_unix_ns)
+    }
+
+    pub(crate) fn misdated_in(&self, log: u32) -> Option<v1::MisdatedStretch> {
+        v1::MisdatedStretch::of_log(log, self.misdated.iter().copied())
     }
 }
 

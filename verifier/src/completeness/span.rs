@@ -43,6 +43,8 @@ pub struct SpanVerifier {
     /// For each log and received list, the indexes within the window.
     lists: BTreeMap<u32, BTreeMap<EntryKey, Vec<u64>>>,
     pages: u64,
+    /// The first log that answered for other times than a repair demands.
+    too_narrow: Option<u32>,
 }
 
 impl SpanVerifier {
@@ -50,7 +52,7 @@ impl SpanVerifier {
     #[must_use]
     pub fn new(policy: &Policy, origin: &str, request: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
         let (first, last) = logs.into_inner();
-        let ends = policy.ended_logs(origin).map(|ended| (ended.number(), ended.end())).collect();
+        let ends = policy.ended_logs(origin).map(|ended| (ended.number(), policy.end_of(ended))).collect();
         let mut span = Self { expected_query: Some(request), last: last.max(first), ends, ..Self::of_one_log(first) };
         span.wanted = Some((first, span.query_for(first)));
         span
@@ -70,6 +72,7 @@ impl SpanVerifier {
             walk: None,
             lists: BTreeMap::new(),
             pages: 0,
+            too_narrow: None,
         }
     }
 
@@ -107,7 +110,10 @@ impl SpanVerifier {
         let unfinished = self.part.take().and_then(AnswerVerifier::finish);
         let cut = unfinished.as_ref().map(|part| part.extent.clone()).or_else(|| self.first_gap());
         let newest = self.newest.or(unfinished)?;
-        let question = LineageQuery { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
+        let mut question = LineageQuery { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
+        if let Some(asked) = &self.expected_query {
+            (question.from_unix_ns, question.to_unix_ns) = (asked.from_unix_ns, asked.to_unix_ns);
+        }
         let entries = self.stretches.iter().map(|it| it.entries).sum();
         Some(AnswerSummary { question, commitment: newest.commitment, pages: self.pages, entries, extent: cut.unwrap_or(newest.extent) })
     }
@@ -119,19 +125,28 @@ impl SpanVerifier {
             let list = question.starts.first().and_then(EntryKey::parse).filter(|_| self.stretch(*log).is_some());
             return Some(list.map_or(at(logs::first(*log)), |key| AnswerExtent::CutShort { list: Some(key), from: 0 }));
         }
+        if let Some(stretch) = self.too_narrow.and_then(|log| self.stretch(log)) {
+            return Some(at(stretch.to.0));
+        }
+        let answered = &self.newest.as_ref()?.question;
+        let times = self.expected_query.as_ref().map(|asked| (asked.from_unix_ns, asked.to_unix_ns));
+        let (from_unix_ns, to_unix_ns) = times.unwrap_or((answered.from_unix_ns, answered.to_unix_ns));
+
         // No entry shows that the time begins in this log, and not in an earlier one.
-        if self.newest.as_ref()?.question.from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
+        if from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
             return Some(at(logs::first(self.first - 1)));
         }
         // The log ends before the time does, and its successor has not answered.
         let last = self.stretches.last()?;
-        if self.newest.as_ref()?.question.to_unix_ns != 0 && last.end.is_some_and(|end| end.size().0 == last.to.0) {
+        let is_passed = |end: LogEnd| end.size().0 == last.to.0 || end.misdated().is_some_and(|stretch| to_unix_ns > stretch.after_unix_ns);
+        if to_unix_ns != 0 && last.end.is_some_and(is_passed) {
             return Some(at(last.to.0));
         }
         self.stretches.iter().filter_map(LogSegment::passed_end).find_map(|end| end.lost().next()).map(at)
     }
 
     fn verify(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerFault> {
+        self.allow_times_before_repair(page);
         let (log, question) = self.wanted.as_ref().ok_or(AnswerFault::BehindLast)?;
         let (log, is_open) = (*log, question.to_index == 0);
         let mut part = match self.part.take() {
@@ -161,13 +176,24 @@ impl SpanVerifier {
         Ok(verified)
     }
 
+    /// An answer from before a repair of time is honest, but incomplete.
+    fn allow_times_before_repair(&mut self, page: &v1::LineagePage) {
+        let Some(((log, wanted), answered)) = self.wanted.as_mut().zip(page.question.as_ref()) else { return };
+        let times = (answered.from_unix_ns, answered.to_unix_ns);
+
+        if self.ends.get(log).is_some_and(|end| end.misdated().is_some()) && times != (wanted.from_unix_ns, wanted.to_unix_ns) {
+            (wanted.from_unix_ns, wanted.to_unix_ns) = times;
+            self.too_narrow.get_or_insert(*log);
+        }
+    }
+
     fn stretch(&self, log: u32) -> Option<&LogSegment> {
         self.stretches.get(log.checked_sub(self.first)? as usize)
     }
 
-    /// Returns the query with its window clamped to one log.
+    /// Returns the query with its window clamped to one log, and widened to the misdated entries that may belong to it.
     fn query_for(&self, log: u32) -> v1::LineageQuestion {
-        let mut question = self.expected_query.clone().unwrap_or_default();
+        let mut question = self.expected_query.clone().unwrap_or_default().widened(self.ends.get(&log).and_then(LogEnd::misdated));
         let end = self.ends.get(&log).map(|end| end.window_end(!question.starts.is_empty()));
         question.from_index = if log == self.first { question.from_index.min(end.unwrap_or(u64::MAX)) } else { 0 };
         if log < self.last || end.is_some_and(|end| question.to_index > end) {

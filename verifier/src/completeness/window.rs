@@ -9,6 +9,7 @@ use super::page_entries::AnswerEntry;
 use super::query::LineageQuery;
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
+use crate::trust::VerifiedCheckpoint;
 
 /// A window does not match its time bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -57,6 +58,14 @@ pub(super) fn bounds(query: &LineageQuery, size: u64) -> Vec<EntryIndex> {
 pub(super) fn shows_end(query: &LineageQuery, limit: u64, entries: &BTreeMap<u64, AnswerEntry>) -> bool {
     let is_behind = |it: &AnswerEntry| it.entry.committed_unix_ns >= query.to_unix_ns;
     query.to_unix_ns == 0 || query.to.0 < limit || entries.get(&query.to.0).is_some_and(is_behind)
+}
+
+/// Returns whether an edge of the window rests on a commit time that is known to be wrong.
+pub(super) fn omits_misdated(query: &LineageQuery, checkpoint: &VerifiedCheckpoint, entries: &BTreeMap<u64, AnswerEntry>) -> bool {
+    let times = (query.from_unix_ns, query.to_unix_ns);
+    let is_too_narrow = checkpoint.misdated().is_some_and(|stretch| stretch.widen(times.0, times.1) != times);
+    let next = entries.get(&query.to.0).filter(|_| query.to_unix_ns != 0);
+    is_too_narrow || next.is_some_and(|next| checkpoint.predates(next.entry.committed_unix_ns))
 }
 
 /// Checks the ends of a window against the entries of the first page. No window reaches beyond `limit`.

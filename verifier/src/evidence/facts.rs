@@ -41,6 +41,7 @@ pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
 /// Reports the segment of each log, and any missing signatures. Segments are omitted for a ledger with one log.
 pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
     report.facts.extend(stretches.iter().filter(|it| it.is_one_of_several()).map(|it| fact(STRETCH, it)));
+    report.warnings.extend(stretches.iter().filter_map(misdated_warning));
     let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
     if !unsigned.is_empty() {
         // These checks did not run for every event, so they must not be listed as passed.
@@ -51,6 +52,12 @@ pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
     }
     let missing = |it: &LogSegment| format!("log {} was served from tiles: the collectors' signatures are missing", it.log());
     report.warnings.extend(unsigned.into_iter().map(missing));
+}
+
+fn misdated_warning(segment: &LogSegment) -> Option<String> {
+    let stretch = segment.end?.misdated().filter(|_| segment.from < segment.to)?;
+    let (after, until) = (rfc3339::of_nanoseconds(stretch.after_unix_ns), rfc3339::of_nanoseconds(stretch.until_unix_ns));
+    Some(format!("in log {}, commit times after {after} are wrong: those entries were written between then and {until}", segment.log()))
 }
 
 /// Reports lost entries that may have belonged into a file. Call it once completeness is set. A collector's report needs no proof here: it

@@ -106,10 +106,12 @@ pub(super) fn genesis<'a>(
     }
     let is_continued = |ended: &EndedLog| {
         let last = ended.last();
-        genesis
-            .predecessor
-            .as_ref()
-            .is_some_and(|it| it.origin == last.origin.as_str() && it.size == last.size.0 && it.root == last.root.as_bytes())
+        genesis.predecessor.as_ref().is_some_and(|it| {
+            it.origin == last.origin.as_str()
+                && it.size == last.size.0
+                && it.root == last.root.as_bytes()
+                && it.misdated == ended.end().misdated()
+        })
     };
     let before = policy.ended_logs(&genesis.origin).find(|ended| ended.number() + 1 == checkpoint.log());
     if before.is_none_or(is_continued) { Ok(genesis) } else { Err(RegistrationError::OtherPredecessor) }

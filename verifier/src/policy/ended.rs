@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proofline_proto::logs;
+use proofline_proto::{logs, v1::MisdatedStretch};
 
 use super::prefixes::{PrefixProofs, parse_last};
 use super::{Policy, PolicyKey, PolicyLineError};
@@ -27,6 +27,7 @@ pub struct LogEnd {
     /// After a loss: the root of the map over all entries, which no entry holds.
     pub(crate) map_root: Option<[u8; 32]>,
     lost_entries: u64,
+    misdated: Option<MisdatedStretch>,
 }
 
 impl LogEnd {
@@ -55,6 +56,12 @@ impl LogEnd {
         Some(format!("entries {} to {last} of log {log} are lost", self.size))
     }
 
+    /// Returns which of its entries are misdated, if the ledger's time was repaired at or after its end.
+    #[must_use]
+    pub fn misdated(&self) -> Option<MisdatedStretch> {
+        self.misdated
+    }
+
     /// Returns the end of the window for a query over the whole log.
     #[must_use]
     pub fn window_end(&self, is_by_key: bool) -> u64 {
@@ -79,13 +86,20 @@ impl EndedLog {
         if key.signature_type() != SignatureType::Ed25519 || key.name() != &last.origin {
             return Err(PolicyLineError::KeyRole { key: key.to_string(), role: "log" });
         }
-        Ok(Self { key, end: LogEnd { size: last.size, map_root: None, lost_entries: 0 }, proven: PrefixProofs::of(last) })
+        Ok(Self { key, end: LogEnd { size: last.size, map_root: None, lost_entries: 0, misdated: None }, proven: PrefixProofs::of(last) })
     }
 
     /// Marks the end as the loss of a majority, with the root of the map that the registrars signed.
     #[must_use]
     pub fn after_loss(mut self, map_root: [u8; 32]) -> Self {
         self.end.map_root = Some(map_root);
+        self
+    }
+
+    /// Marks the end as a repair of the ledger's time, if `misdated` is set.
+    #[must_use]
+    pub fn with_misdated(mut self, misdated: Option<MisdatedStretch>) -> Self {
+        self.end.misdated = misdated.map(|stretch| MisdatedStretch { log: self.number(), ..stretch });
         self
     }
 
@@ -132,15 +146,19 @@ impl EndedLog {
     }
 
     pub(super) fn parse(items: &[&str]) -> Result<Self, PolicyLineError> {
-        let [key, size, root, loss @ ..] = items else { return Err(PolicyLineError::EndedForm) };
+        let [key, size, root, how @ ..] = items else { return Err(PolicyLineError::EndedForm) };
         let key = VerifierKey::parse(key)?;
         let last = parse_last(key.name().clone(), size, root).ok_or(PolicyLineError::EndedForm)?;
         let mut ended = Self::new(key, last)?;
-        match loss {
+        match how {
             [] => {}
             ["lost", entries, map_root] => {
                 ended.end.lost_entries = parse_decimal(entries).filter(|it| *it < logs::SPAN).ok_or(PolicyLineError::EndedForm)?;
                 ended.end.map_root = Some(*parse_base64_hash(map_root).ok_or(PolicyLineError::EndedForm)?.as_bytes());
+            }
+            ["misdated", after, until] => {
+                let (after_unix_ns, until_unix_ns) = parse_decimal(after).zip(parse_decimal(until)).ok_or(PolicyLineError::EndedForm)?;
+                ended.end.misdated = Some(MisdatedStretch { log: ended.number(), after_unix_ns, until_unix_ns });
             }
             _ => return Err(PolicyLineError::EndedForm),
         }
@@ -149,7 +167,8 @@ impl EndedLog {
 
     pub(super) fn encode(&self) -> String {
         let loss = self.end.map_root.map(|root| format!(" lost {} {}", self.end.lost_entries, STANDARD.encode(root)));
-        format!("{ENDED} {} {}{}\n{}", self.key, self.proven.encode_last(), loss.unwrap_or_default(), self.proven.encode_lines())
+        let repair = self.end.misdated.map(|stretch| format!(" misdated {} {}", stretch.after_unix_ns, stretch.until_unix_ns));
+        format!("{ENDED} {} {}{}\n{}", self.key, self.proven.encode_last(), loss.or(repair).unwrap_or_default(), self.proven.encode_lines())
     }
 }
 
@@ -167,6 +186,12 @@ impl Policy {
     #[must_use]
     pub fn ended(&self, origin: &KeyName) -> Option<&EndedLog> {
         self.lines.ended.iter().find(|ended| &ended.last().origin == origin)
+    }
+
+    /// Returns how a log ended. Its misdated stretch includes what repairs in later logs say about it.
+    pub(crate) fn end_of(&self, ended: &EndedLog) -> LogEnd {
+        let repairs = self.ended_logs(ended.key.name().as_str()).filter_map(|log| log.end.misdated);
+        LogEnd { misdated: MisdatedStretch::of_log(ended.number(), repairs), ..ended.end }
     }
 
     /// Returns the ended logs of the ledger that an origin belongs to.

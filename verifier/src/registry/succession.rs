@@ -93,6 +93,7 @@ impl Registry {
         let is_last =
             |it: Checkpoint| it.origin.as_str() == before.origin && it.size.0 == before.size && it.root.as_bytes()[..] == before.root;
         ensure(Checkpoint::parse_note(&before.checkpoint).is_ok_and(is_last), "the last checkpoint has another size or root")?;
+        ensure(before.misdated.is_some() == end.time_repair.is_some(), "only one of its genesis and the order repairs time")?;
         let nodes = match &end.loss {
             Some(loss) => {
                 ensure(loss.size == before.size && loss.root == before.root, "the order names another size or root")?;

@@ -66,7 +66,8 @@ impl Lineage {
         let size = world.size();
         let map_root = subtree(&map_leaves(&lists), 0).to_vec();
         let state_digest = vec![7; 32];
-        let commitment = world.append(Body::StateCommitment(v1::StateCommitment { size: size as u64, map_root, state_digest }), None);
+        let commitment =
+            world.append(Body::StateCommitment(v1::StateCommitment { size: size as u64, map_root, state_digest, clock_unix_ns: 0 }), None);
         Self { world, lists, commitment, size }
     }
 

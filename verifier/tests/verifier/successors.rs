@@ -19,7 +19,7 @@ fn first() -> Policy {
 /// Appends an entry that ends the log of `origin`.
 fn ended(mut world: World, origin: &str) -> World {
     let log_public_key = Signer::new("next", 77).public();
-    let end = v1::LogEnded { successor_origin: logs::successor(origin, &log_public_key), log_public_key, order_index: 0 };
+    let end = v1::LogEnded { successor_origin: logs::successor(origin, &log_public_key), log_public_key, ..Default::default() };
     let core = v1::EntryCore { index: world.size() as u64, body: Some(v1::entry_core::Body::LogEnded(end)), ..Default::default() };
     world.append_core(core.encode_to_vec(), None);
     world

@@ -216,7 +216,7 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
     if verdict == v1::Verdict::Allow {
         views::approval::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
     }
-    let expires = clock::unix_ns_after(Duration::from_secs(arguments.holds_for * 60));
+    let expires = clock::to_unix_ns(connection.ledger_time().await + Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),

@@ -1,6 +1,7 @@
 //! `proofline cluster`: the nodes, their logs, and their upkeep.
 
 pub(super) mod backup;
+mod clock;
 pub(super) mod genesis;
 pub(super) mod logs;
 pub(super) mod membership;
@@ -18,7 +19,7 @@ use crate::{arguments::GlobalOptions, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the nodes; exit code 7 if one does not respond
+    /// Show the nodes; exit code 7 if one does not respond, or has a problem
     #[command(after_help = "Example:\n  proofline cluster status --output json")]
     Status,
     /// Add and remove nodes, and register and retire their keys
@@ -33,6 +34,9 @@ pub(crate) enum ClusterCommand {
     /// List the logs, end one so that a successor continues, and confirm a recovery
     #[command(subcommand)]
     Logs(logs::LogsCommand),
+    /// Accept a step of the clocks
+    #[command(subcommand)]
+    Clock(clock::ClockCommand),
     /// Notify identity providers, gateways and pagers of containments, and show the deliveries
     #[command(subcommand)]
     Outlet(outlet::OutletCommand),
@@ -62,6 +66,7 @@ pub(super) async fn run(
         ClusterCommand::Backup(it) => backup::run(&it, global, connect).await,
         ClusterCommand::Upgrade(it) => upgrade::run(it, &connect()?).await,
         ClusterCommand::Logs(it) => logs::run(it, connect).await,
+        ClusterCommand::Clock(it) => clock::run(it, &connect()?).await,
         ClusterCommand::Outlet(it) => outlet::run(it, connect).await,
         ClusterCommand::Genesis(it) => genesis::run(it),
     }

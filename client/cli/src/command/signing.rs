@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use proofline_client::{
-    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command,
+    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, Reason, RetryPolicy, Signatory, sign_command,
 };
 use proofline_proto::{
     clock, logs,
@@ -135,15 +135,25 @@ pub(super) async fn submit_for(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<Submission> {
-    let life = match signing.sign_to {
-        Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW,
-        None => COMMAND_LIFETIME,
-    };
-    let command = sign_command(origin, action, clock::now() + life, by)?;
-    match &signing.sign_to {
-        Some(file) => write(&CommandFile::new(command)?, file),
-        None => send(command, connection).await,
+    if let Some(file) = &signing.sign_to {
+        let life = Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW;
+        let command = sign_command(origin, action, connection.ledger_time().await + life, by)?;
+        return write(&CommandFile::new(command)?, file);
     }
+
+    // Asking for the ledger's time first would make every containment wait for the slowest node.
+    let refusal = match send(sign_command(origin, action.clone(), clock::now() + COMMAND_LIFETIME, by)?, connection).await {
+        Err(error) if is_refused_for_its_time(&error) => error,
+        other => return other,
+    };
+    let now = connection.deviating_time().await.ok_or(refusal)?;
+    send(sign_command(origin, action, now + COMMAND_LIFETIME, by)?, connection).await
+}
+
+/// Such a command had no effect, so signing it again does not repeat it.
+fn is_refused_for_its_time(error: &anyhow::Error) -> bool {
+    let Some(CommandError::Call(CallError::Refused(refusal))) = error.downcast_ref() else { return false };
+    matches!(refusal.reason, Reason::CommandExpired | Reason::CommandLivesTooLong)
 }
 
 /// Returns the signers: those of the flags, else the profile's operator.

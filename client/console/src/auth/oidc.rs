@@ -15,6 +15,7 @@ use openidconnect::{
         CoreProviderMetadata,
     },
 };
+use proofline_http::{Destination, Roots};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -54,8 +55,6 @@ pub(super) struct Provider {
     secret: ClientSecret,
     redirect: RedirectUrl,
     http: reqwest::Client,
-    /// For endpoints on this machine: it uses no web proxy.
-    direct_http: reqwest::Client,
     metadata: Mutex<Option<(Instant, CoreProviderMetadata)>>,
 }
 
@@ -64,28 +63,17 @@ impl Provider {
         let read = |path: &std::path::Path| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
         let secret = read(&settings.client_secret_file)?.trim_start_matches('\u{feff}').trim().to_owned();
         ensure!(!secret.is_empty(), "{} is empty", settings.client_secret_file.display());
-        // Another part of the process may have chosen before.
-        drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-        let builder = || reqwest::Client::builder().timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());
-        let mut http = builder();
-        let mut direct_http = builder().no_proxy();
-        if let Some(file) = &settings.ca_file {
-            let roots = reqwest::Certificate::from_pem_bundle(read(file)?.as_bytes()).with_context(|| file.display().to_string())?;
-            ensure!(!roots.is_empty(), "{} holds no certificate", file.display());
-            http = http.tls_certs_only(roots.clone());
-            direct_http = direct_http.tls_certs_only(roots);
-        }
+        let http =
+            proofline_http::client_builder(Destination::External, Roots::of_file(settings.ca_file.as_deref()))?.timeout(TIMEOUT).build()?;
         let (secret, redirect) = (ClientSecret::new(secret), RedirectUrl::new(redirect)?);
-        Ok(Self { settings, secret, redirect, http: http.build()?, direct_http: direct_http.build()?, metadata: Mutex::default() })
+        Ok(Self { settings, secret, redirect, http, metadata: Mutex::default() })
     }
 
     /// Returns a function that makes the library's requests.
     fn transport(&self) -> impl Fn(HttpRequest) -> futures::future::BoxFuture<'static, std::io::Result<HttpResponse>> + use<> {
         let http = self.http.clone();
-        let direct_http = self.direct_http.clone();
         move |request| {
-            let is_local = request.uri().host().is_some_and(proofline_client::bypasses_web_proxy);
-            let http = if is_local { direct_http.clone() } else { http.clone() };
+            let http = http.clone();
             let send = async move {
                 config::check_secure(&request.uri().to_string().parse()?)?;
                 let answer = http.execute(request.try_into()?).await?;

@@ -55,6 +55,8 @@ pub struct AuditExport {
 struct Draft<'a> {
     request: &'a AuditRequest,
     scope: v1::AuditScope,
+    /// The repairs of time that the file will show.
+    repairs: Vec<v1::MisdatedStretch>,
     file: EvidenceFile<Vec<u8>>,
     logs: BTreeMap<u32, LogDependencies>,
     pages: u64,
@@ -73,14 +75,29 @@ impl Client {
         mut progress: impl FnMut(u64),
     ) -> Result<AuditExport, EvidenceExportError> {
         let newest = self.learn_logs().await?.newest();
-        let mut draft = Draft { request, scope: request.scope.clone(), file: EvidenceFile::in_memory(), logs: BTreeMap::new(), pages: 0 };
+        let mut draft = Draft {
+            request,
+            scope: request.scope.clone(),
+            repairs: Vec::new(),
+            file: EvidenceFile::in_memory(),
+            logs: BTreeMap::new(),
+            pages: 0,
+        };
         draft.scope.loss_reports = self.loss_reports(draft.scope.query.as_ref().map_or("", |query| &query.tenant_id)).await?;
+        for repair in self.known_logs().repairs() {
+            // Only the successor's genesis shows it.
+            let probe = v1::ReadTenantRecordRequest { count_only: true, ..draft.read_request(repair.log + 1) };
+            if repair.log + 1 == newest || self.open_record(repair.log + 1, probe).await?.is_some() {
+                draft.repairs.push(repair);
+            }
+        }
+
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
         while log <= self.newest_log() {
             let sample_offsets = offsets.remove(&log).unwrap_or_default();
-            if let Some(pages) = self.open_record(log, v1::ReadTenantRecordRequest { sample_offsets, ..draft.read_request() }).await? {
+            if let Some(pages) = self.open_record(log, v1::ReadTenantRecordRequest { sample_offsets, ..draft.read_request(log) }).await? {
                 self.of_log(log).add_record(&mut draft, (log, pages), policy, &mut progress).await?;
             }
             log += 1;
@@ -115,7 +132,7 @@ impl Client {
         let mut populations = BTreeMap::new();
         for log in 0..=newest {
             let request =
-                v1::ReadTenantRecordRequest { count_only: true, sample_before_index: sample.before_index, ..draft.read_request() };
+                v1::ReadTenantRecordRequest { count_only: true, sample_before_index: sample.before_index, ..draft.read_request(log) };
             if let Some(mut pages) = self.open_record(log, request).await? {
                 populations
                     .insert(log, next_page(&mut pages, 0).await?.and_then(|page| page.population).ok_or(EvidenceExportError::NoPage)?);
@@ -207,9 +224,10 @@ impl Client {
 }
 
 impl Draft<'_> {
-    fn read_request(&self) -> v1::ReadTenantRecordRequest {
+    fn read_request(&self, log: u32) -> v1::ReadTenantRecordRequest {
+        let misdated = v1::MisdatedStretch::of_log(log, self.repairs.iter().copied());
         v1::ReadTenantRecordRequest {
-            query: self.scope.query.clone(),
+            query: self.scope.query.clone().map(|query| query.widened(misdated)),
             purpose: self.request.purpose.clone(),
             sample_before_index: self.scope.sample.as_ref().map_or(0, |sample| sample.before_index),
             ..Default::default()

@@ -6,7 +6,7 @@
 //! signatures/N/X/Y        a `SignaturesPage` of log N, from its entry X * 1,000,000 + Y on
 //! signatures/N/head       a `BackupHead`
 //! signatures/N/inventory  size and hash of each file of log N, and which run checked it last
-//! payloads/               sealed payloads, if they are backed up
+//! payloads/               sealed payloads and their inventory, if they are backed up
 //! ```
 //! Invariant: a head is written only after everything under its checkpoint is stored and verified.
 
@@ -16,7 +16,6 @@ mod head;
 mod inventory;
 mod offline;
 mod pages;
-mod payload_store;
 mod payloads;
 mod signatures;
 mod update;
@@ -33,8 +32,7 @@ use thiserror::Error;
 use self::directory::{Directory, GENESIS};
 pub use self::{
     offline::BackupCheck,
-    payload_store::PayloadBackupError,
-    payloads::PayloadBackupReport,
+    payloads::{PayloadBackupCheck, PayloadBackupError, PayloadBackupReport},
     update::{BackupReport, BackupUpdateError},
 };
 use crate::{CallError, TileArchive, TileArchiveError};

@@ -101,7 +101,11 @@ impl Client {
         (from_index, mut to_index): (u64, u64),
     ) -> Result<v1::LineageQuestion, CallError> {
         let (known, first) = (self.known_logs(), logs::log_of(from_index));
-        let last = log_at(&known, question.to_unix_ns);
+        let mut last = log_at(&known, question.to_unix_ns);
+        while known.misdated(last).is_some_and(|stretch| question.to_unix_ns > stretch.after_unix_ns) {
+            last += 1;
+        }
+
         if question.to_unix_ns == 0 && first < known.newest() {
             to_index = question.to_index;
         } else if last > first {
@@ -139,7 +143,11 @@ fn log_at(known: &KnownLogs, unix_ns: u64) -> u32 {
         Some(loss) => Some(loss.at_unix_ns),
         None => Some(LogEntry::parse(&log.last.as_ref()?.entry).ok()?.committed_unix_ns),
     };
-    (1..).zip(known.summaries()).take_while(|(_, log)| ended_at(log).is_some_and(|at| at < unix_ns)).last().map_or(0, |(next, _)| next)
+    let has_ended = |(number, log): &(u32, &v1::LogSummary)| {
+        let latest = |at| known.misdated(*number).map_or(at, |stretch| stretch.latest(at));
+        ended_at(log).is_some_and(|at| latest(at) < unix_ns)
+    };
+    (0..).zip(known.summaries()).take_while(has_ended).last().map_or(0, |(number, _)| number + 1)
 }
 
 impl Lineage {

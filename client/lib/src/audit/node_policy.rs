@@ -1,7 +1,7 @@
 //! Derives a ledger's current trust policy: its log key, and a majority of the nodes that are registered and not retired.
 //!
-//! The log is read, whole or by a list that is proven complete, and must match a checkpoint that a policy already trusts. Every command in it must be validly signed by this
-//! ledger's operators. A node's own view of the registry is never requested.
+//! The log is read, whole or by a list that is proven complete, and must match a checkpoint that a policy already trusts. Every command in
+//! it must be validly signed by this ledger's operators. A node's own view of the registry is never requested.
 
 mod following;
 mod listed;
@@ -211,13 +211,15 @@ impl RegistryReplay {
             return Err(PolicyDerivationError::OtherTree { size: self.head().size });
         }
         let key = policy.logs().first().ok_or(PolicyDerivationError::NoGenesis)?.key.clone();
-        let mut ended = EndedLog::new(key, last).map_err(GenesisPolicyError::from)?;
+        let mut ended = EndedLog::new(key, last).map_err(GenesisPolicyError::from)?.with_misdated(before.misdated);
         match (before.loss(), self.closing.take()) {
             (Some(loss), _) => {
                 ended = ended.after_loss(loss.map_root[..].try_into().map_err(|_| SuccessionError::Mismatch("the order has no map root"))?);
                 ended.add_lost(TreeSize(loss.lost().end));
             }
-            (None, Some(closing)) if closing.log_public_key == next.log_public_key => drop(policy.verify_checkpoint(&before.checkpoint)?),
+            (None, Some(closing)) if closing.log_public_key == next.log_public_key && closing.misdated == before.misdated => {
+                drop(policy.verify_checkpoint(&before.checkpoint)?)
+            }
             (None, _) => return Err(SuccessionError::Mismatch("the last entry of that log does not name it").into()),
         }
         self.ended.push((ended, policy));

@@ -67,6 +67,16 @@ impl KnownLogs {
         self.list.logs.get(log as usize)?.end.as_ref()
     }
 
+    /// Returns which entries of a log are misdated, according to the nodes.
+    pub(crate) fn misdated(&self, log: u32) -> Option<v1::MisdatedStretch> {
+        v1::MisdatedStretch::of_log(log, self.repairs())
+    }
+
+    /// Returns every repair of the ledger's time, oldest first.
+    pub(crate) fn repairs(&self) -> Vec<v1::MisdatedStretch> {
+        self.list.logs.iter().filter_map(|summary| summary.end.as_ref()?.misdated).collect()
+    }
+
     /// Returns whether any log ended with the loss of a majority.
     #[must_use]
     pub fn has_loss(&self) -> bool {

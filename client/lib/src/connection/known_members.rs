@@ -161,7 +161,7 @@ mod tests {
 
     fn list(from: &str, version: u64, voters: &[&str]) -> MemberList {
         let voters = voters.iter().map(|host| v1::Member { client_address: format!("{host}:7443"), ..Default::default() }).collect();
-        MemberList::parse(&endpoint(from), &v1::ListMembersResponse { voters, version, log_servers: Vec::new() }).unwrap()
+        MemberList::parse(&endpoint(from), &v1::ListMembersResponse { voters, version, ..Default::default() }).unwrap()
     }
 
     #[test]

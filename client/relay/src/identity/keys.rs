@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use jsonwebtoken::jwk::Jwk;
+use proofline_http::{Destination, Roots};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use tokio::time::Instant;
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 use super::SPIFFE;
 use crate::{
     config::IdentityConfig,
-    http_client,
     response::{ApiError, ErrorCode},
 };
 
@@ -158,8 +158,7 @@ fn signing_key(mut key: Map<String, Value>) -> Option<Jwk> {
 }
 
 pub(super) fn client(address: &str) -> Result<reqwest::Client> {
-    let builder = http_client::builder_for(&address.parse()?);
-    Ok(builder.timeout(FETCH_TIMEOUT).redirect(reqwest::redirect::Policy::none()).build()?)
+    Ok(proofline_http::client_builder(Destination::External, Roots::for_url(address))?.timeout(FETCH_TIMEOUT).build()?)
 }
 
 /// Keys and tokens go over TLS, or stay on the machine.

@@ -16,8 +16,10 @@ const URI_BYTES_MAX: usize = 256;
 pub(super) const PARSE_ERROR: i32 = -32_700;
 /// JSON-RPC: a message that is no request as the protocol has it.
 pub(super) const INVALID_REQUEST: i32 = -32_600;
-/// In the range that JSON-RPC leaves to implementations.
-pub(super) const REFUSED: i32 = -32_003;
+/// The relay does not pass a request on. It is outside the range that JSON-RPC reserves.
+const REFUSED: i32 = 403;
+/// The same before revision 2026-07-28, which discourages this range.
+const LEGACY_REFUSED: i32 = -32_003;
 
 /// A JSON-RPC message. A duplicate member is a parse error, because the server might use the other value.
 #[derive(Debug, Deserialize)]
@@ -48,6 +50,11 @@ pub(super) struct McpCall<'a> {
     pub(super) meta: &'a Value,
     /// If it claims to be a further round of a call: its `requestState`, which may be absent.
     pub(super) round: Option<Option<&'a str>>,
+}
+
+/// Returns the error code of a refusal, given the revision that a request names. Only requests since 2026-07-28 name one.
+pub(super) fn refusal_code(protocol: Option<&str>) -> i32 {
+    if protocol.is_some() { REFUSED } else { LEGACY_REFUSED }
 }
 
 /// Reads what came in one piece; `None` if there may be a message in it that cannot be read. Half a surrogate pair becomes U+FFFD.
@@ -136,7 +143,7 @@ impl JsonRpcMessage {
     /// Answers a call that did not go through. A tool gets a result that says why, because models read results, and clients swallow errors.
     pub(super) fn refused(&self, id: &Value, why: &str) -> Value {
         if self.method.as_deref() != Some(TOOL_CALL) {
-            return error(id, REFUSED, why);
+            return error(id, refusal_code(self.protocol()), why);
         }
         let result = json!({ "resultType": "complete", "content": [{ "type": "text", "text": why }], "isError": true });
         json!({ "jsonrpc": "2.0", "id": id, "result": result })

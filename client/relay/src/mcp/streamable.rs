@@ -18,6 +18,7 @@ use axum::{
     routing::post,
 };
 use futures::{StreamExt as _, stream};
+use proofline_http::{Destination, Roots};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -25,7 +26,7 @@ use super::{
     client::McpClient,
     gate::{CallGate, GateDecision, cancelled},
     ledger::LedgerHandle,
-    message::{REFUSED, error, salvage_id},
+    message::{error, refusal_code, salvage_id},
     outcome::unreadable,
     sse::SseParser,
 };
@@ -33,7 +34,6 @@ use crate::{
     Relay,
     caller::{Caller, RequestOrigin, token},
     config::ServerConfig,
-    http_client,
     response::{ApiError, ErrorCode, response},
     tenant::Tenant,
 };
@@ -120,7 +120,7 @@ impl UpstreamServer {
         }
 
         // An answer may take as long as its tool does, so only connecting has a bound.
-        let http = http_client::builder_for(&url).connect_timeout(CONNECT_TIMEOUT);
+        let http = proofline_http::client_builder(Destination::External, Roots::for_url(url.as_str()))?.connect_timeout(CONNECT_TIMEOUT);
         let http = http.redirect(reqwest::redirect::Policy::custom(follow_own_redirect)).build()?;
         Ok(Self { url, http, headers })
     }
@@ -216,7 +216,10 @@ async fn proxy_request(
             passing.begin(&answer);
             Ok(match unsupported(name, &answer, has_own_token) {
                 // While it negotiates a version, the TypeScript SDK shows the message of no other error status.
-                Some(message) => response(StatusCode::BAD_REQUEST, &error(&id, REFUSED, &message)),
+                Some(message) => response(
+                    StatusCode::BAD_REQUEST,
+                    &error(&id, refusal_code(passing.client.protocol.get().map(String::as_str)), &message),
+                ),
                 None => stream_response(answer, passing, &caller),
             })
         }

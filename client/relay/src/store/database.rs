@@ -1,30 +1,23 @@
 //! The database file. After an I/O error redb refuses every call until it is opened again, so the handle can be replaced.
+//! Opening verifies every record, and drops the damaged ones.
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{
+        Mutex, MutexGuard, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
-use redb::{CompactionMode, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction};
+use proofline_daemon::panic;
+use redb::{CompactionMode, ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
+use super::{
+    legacy,
+    salvage::{self, GapPolicy},
+    table::{ALL, DOCUMENTS, EVENTS, ReadTable, create, number},
+};
 use crate::fault::{Fault, FaultCause};
-
-/// Events by their position: they go to the ledger in this order.
-pub(super) const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
-/// Idempotency records by request id.
-pub(super) const IDEMPOTENCY_RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("remembered");
-/// The idempotency records' times in seconds, so that the oldest expire first.
-pub(super) const AGES: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("ages");
-/// Spooled telemetry documents by number.
-pub(super) const DOCUMENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("documents");
-/// Markers of the spans whose events were emitted.
-pub(super) const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
-/// The state of the session monitors.
-pub(super) const WATCHES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("watches");
-/// Empty. A file that has this table has never held content in clear text.
-pub(super) const SEALED: TableDefinition<'_, (), ()> = TableDefinition::new("sealed");
-
-pub(super) const CACHE_BYTES: usize = 16 << 20;
 
 /// The size of what waits for the ledger.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,21 +35,48 @@ pub(super) struct Database {
     backlog: Mutex<Backlog>,
     /// Why the handle must be opened again.
     failure: Mutex<Option<Fault>>,
+    /// The records that were dropped as damaged.
+    damaged: AtomicU64,
 }
 
 impl Database {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), handle: RwLock::default(), backlog: Mutex::default(), failure: Mutex::default() }
+        Self {
+            path: path.to_owned(),
+            handle: RwLock::default(),
+            backlog: Mutex::default(),
+            failure: Mutex::default(),
+            damaged: AtomicU64::new(0),
+        }
     }
 
     /// Opens the file, or makes it, and returns the position of its newest event. What was not durable before is gone.
-    pub(super) fn reopen(&self) -> Result<u64, Fault> {
+    pub(super) fn reopen(&self, gaps: &GapPolicy) -> Result<u64, Fault> {
         let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
         // The old handle has the file's lock.
         *handle = None;
-        let (database, backlog, newest) = open(&self.path).map_err(|error| self.fail(&error))?;
+        let (database, backlog, newest) = self.open(gaps).map_err(|error| self.fail(&error))?;
         (*handle, *locked(&self.backlog), *locked(&self.failure)) = (Some(database), backlog, None);
         Ok(newest)
+    }
+
+    fn open(&self, gaps: &GapPolicy) -> Result<(redb::Database, Backlog, u64), redb::Error> {
+        let unreadable = || redb::Error::Corrupted("its structure cannot be read".to_owned());
+        let mut database = panic::contain(|| open_current(&self.path)).ok_or_else(unreadable)??;
+
+        if !salvage::is_intact(&database)? {
+            let lost = panic::contain(|| salvage::rebuild(database, &self.path, gaps)).ok_or_else(unreadable)??;
+            tracing::error!(file = %self.path.display(), events = lost.events, other_records = lost.others, "damaged records are lost");
+            self.damaged.fetch_add(lost.events + lost.others, Ordering::Relaxed);
+            database = create(&self.path)?;
+        }
+
+        let (backlog, newest) = measure(&database.begin_read()?)?;
+        Ok((database, backlog, newest))
+    }
+
+    pub(super) fn damaged_records(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
     }
 
     pub(super) fn failure(&self) -> Option<Fault> {
@@ -122,26 +142,26 @@ impl Database {
     }
 }
 
-fn open(path: &Path) -> Result<(redb::Database, Backlog, u64), redb::Error> {
-    let database = redb::Database::builder().set_cache_size(CACHE_BYTES).create(path)?;
-    let transaction = database.begin_write()?;
+/// Opens the file, and brings a new one or one of release 0.3.0 into the current layout.
+fn open_current(path: &Path) -> Result<redb::Database, redb::Error> {
+    let database = create(path)?;
+    legacy::add_checksums(&database)?;
+    Ok(database)
+}
+
+/// Returns the backlog, and the position of the newest event.
+fn measure(transaction: &ReadTransaction) -> Result<(Backlog, u64), redb::Error> {
     let (mut backlog, mut newest) = (Backlog::default(), 0);
-    for row in transaction.open_table(EVENTS)?.iter()? {
+    for row in ReadTable::open(transaction, EVENTS)?.rows(ALL)? {
         let (position, event) = row?;
-        newest = position.value();
+        newest = number(&position)?;
         backlog.events += 1;
-        backlog.bytes += event.value().len() as u64;
+        backlog.bytes += event.len() as u64;
     }
-    for row in transaction.open_table(DOCUMENTS)?.iter()? {
-        backlog.bytes += row?.1.value().len() as u64;
+    for row in ReadTable::open(transaction, DOCUMENTS)?.rows(ALL)? {
+        backlog.bytes += row?.1.len() as u64;
     }
-    transaction.open_table(IDEMPOTENCY_RECORDS)?;
-    transaction.open_table(AGES)?;
-    transaction.open_table(MARKS)?;
-    transaction.open_table(WATCHES)?;
-    transaction.open_table(SEALED)?;
-    transaction.commit()?;
-    Ok((database, backlog, newest))
+    Ok((backlog, newest))
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,11 +1,22 @@
-//! Copies the live rows of a store of release 0.2.0 into a new file.
+//! Upgrades the stores of earlier releases: that of 0.2.0 is copied into the layout of 0.3.0, which then gets checksums.
 
 use std::{fs, path::Path};
 
 use anyhow::Result;
-use redb::{ReadableDatabase as _, ReadableTable as _, TableHandle as _};
+use redb::{ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _, WriteTransaction};
 
-use super::database::{AGES, CACHE_BYTES, DOCUMENTS, EVENTS, IDEMPOTENCY_RECORDS, MARKS, SEALED, WATCHES};
+use super::table::{self, WriteTable, create};
+
+const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
+const IDEMPOTENCY_RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("remembered");
+const AGES: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("ages");
+const DOCUMENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("documents");
+const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
+const WATCHES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("watches");
+/// Empty. A file that has this table has never held content in clear text.
+const SEALED: TableDefinition<'_, (), ()> = TableDefinition::new("sealed");
+/// Empty. Its type makes an older release refuse the file, instead of taking its queue for empty.
+const NO_EVENTS: TableDefinition<'_, (), ()> = TableDefinition::new("events");
 
 /// A row that may hold content.
 pub(crate) enum StoreRow {
@@ -24,8 +35,8 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
     if !from.try_exists()? {
         return Ok(false);
     }
-    let open = |path| redb::Database::builder().set_cache_size(CACHE_BYTES).create(path);
-    let old = open(from)?;
+    // The store reports a file that is too damaged to be opened.
+    let Some(old) = proofline_daemon::panic::contain(|| create(from)).transpose()? else { return Ok(false) };
     let read = old.begin_read()?;
     let tables: Vec<_> = read.list_tables()?.map(|table| table.name().to_owned()).collect();
     if tables.is_empty() || tables.iter().any(|name| name == SEALED.name()) {
@@ -34,7 +45,7 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
     if to.try_exists()? {
         fs::remove_file(to)?;
     }
-    let new = open(to)?;
+    let new = create(to)?;
     let write = new.begin_write()?;
     write.open_table(SEALED)?;
     {
@@ -78,4 +89,46 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
     }
     write.commit()?;
     Ok(true)
+}
+
+/// Moves the rows of release 0.3.0 into the current tables, in one transaction. A new file gets these tables empty.
+pub(super) fn add_checksums(database: &redb::Database) -> Result<(), redb::Error> {
+    if database.begin_read()?.list_tables()?.any(|found| found.name() == table::EVENTS.name()) {
+        return Ok(());
+    }
+
+    let write = database.begin_write()?;
+    for (old, new) in [(EVENTS, table::EVENTS), (DOCUMENTS, table::DOCUMENTS)] {
+        move_rows(&write, old, new, |number, value| (number.to_be_bytes().to_vec(), value.to_vec()))?;
+    }
+    for (old, new) in [(MARKS, table::MARKS), (WATCHES, table::WATCHES)] {
+        move_rows(&write, old, new, |key, value| (key.to_vec(), value.to_vec()))?;
+    }
+    move_rows(&write, IDEMPOTENCY_RECORDS, table::IDEMPOTENCY_RECORDS, |key, record| (key.as_bytes().to_vec(), record.to_vec()))?;
+    move_rows(&write, AGES, table::AGES, |(at_s, key), ()| (table::age_key(at_s, key), Vec::new()))?;
+
+    exclude_older_releases(&write)?;
+    Ok(write.commit()?)
+}
+
+pub(super) fn exclude_older_releases(write: &WriteTransaction) -> Result<(), redb::Error> {
+    write.open_table(SEALED)?;
+    write.open_table(NO_EVENTS)?;
+    Ok(())
+}
+
+fn move_rows<K: redb::Key + 'static, V: redb::Value + 'static>(
+    write: &WriteTransaction,
+    old: TableDefinition<'_, K, V>,
+    new: table::Definition,
+    convert: impl Fn(K::SelfType<'_>, V::SelfType<'_>) -> table::Row,
+) -> Result<(), redb::Error> {
+    let mut new = WriteTable::open(write, new)?;
+    for row in write.open_table(old)?.iter()? {
+        let (key, value) = row?;
+        let (key, value) = convert(key.value(), value.value());
+        new.insert(&key, &value)?;
+    }
+    write.delete_table(old)?;
+    Ok(())
 }

@@ -1,16 +1,19 @@
 //! The thread that writes the database, opens it again after a failure, and compacts it when the disk is nearly full.
 
 use std::{
+    ops::Bound,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use redb::{Durability, ReadableTable as _, WriteTransaction};
+use redb::{Durability, WriteTransaction};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     RESERVE_BYTES, WriteOp,
-    database::{AGES, Backlog, DOCUMENTS, Database, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES},
+    database::{Backlog, Database},
+    salvage::GapPolicy,
+    table::{AGES, DOCUMENTS, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES, WriteTable, age_key},
 };
 use crate::fault::Fault;
 
@@ -32,6 +35,7 @@ pub(super) struct WriteRequest {
 pub(super) struct StoreWriter {
     database: Arc<Database>,
     newest: watch::Sender<u64>,
+    gaps: GapPolicy,
     /// The greatest [`WriteOp::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
     settled: u64,
     reopened: Option<Instant>,
@@ -40,8 +44,8 @@ pub(super) struct StoreWriter {
 }
 
 impl StoreWriter {
-    pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>) -> Self {
-        Self { database, newest, settled: 0, reopened: None, compact_from: Some(Instant::now()) }
+    pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>, gaps: GapPolicy) -> Self {
+        Self { database, newest, gaps, settled: 0, reopened: None, compact_from: Some(Instant::now()) }
     }
 
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<WriteRequest>) {
@@ -68,7 +72,8 @@ impl StoreWriter {
         if self.reopened.is_some_and(|at| at.elapsed() < REOPEN_INTERVAL) {
             return Err(failure);
         }
-        let reopened = self.database.reopen();
+        self.gaps.read_to = self.gaps.read_to.max(self.settled);
+        let reopened = self.database.reopen(&self.gaps);
         self.reopened = Some(Instant::now());
         // A commit that failed at its very end may be there after all.
         self.announce(reopened?);
@@ -115,53 +120,47 @@ fn apply<'a>(
     newest: &mut u64,
     backlog: &mut Backlog,
 ) -> Result<(), redb::Error> {
-    let mut events = transaction.open_table(EVENTS)?;
-    let mut remembered = transaction.open_table(IDEMPOTENCY_RECORDS)?;
-    let mut ages = transaction.open_table(AGES)?;
-    let mut documents = transaction.open_table(DOCUMENTS)?;
-    let mut marks = transaction.open_table(MARKS)?;
-    let mut watches = transaction.open_table(WATCHES)?;
+    let open = |definition| WriteTable::open(transaction, definition);
+    let (mut events, mut records, mut ages) = (open(EVENTS)?, open(IDEMPOTENCY_RECORDS)?, open(AGES)?);
+    let (mut documents, mut marks, mut watches) = (open(DOCUMENTS)?, open(MARKS)?, open(WATCHES)?);
+
     for write in writes {
         match write {
-            WriteOp::EventOnce { key, .. } if remembered.get(key.as_str())?.is_some() => {}
+            WriteOp::EventOnce { key, .. } if records.get(key.as_bytes())?.is_some() => {}
             WriteOp::Event(event) | WriteOp::EventOnce { event, .. } => {
                 *newest += 1;
                 backlog.events += 1;
                 backlog.bytes += event.len() as u64;
-                events.insert(*newest, event.as_slice())?;
+                events.insert(&newest.to_be_bytes(), event)?;
                 if let WriteOp::EventOnce { key, fingerprint, at_s, .. } = write {
-                    remembered.insert(key.as_str(), fingerprint.as_slice())?;
-                    ages.insert((*at_s, key.as_str()), ())?;
+                    records.insert(key.as_bytes(), fingerprint)?;
+                    ages.insert(&age_key(*at_s, key), &[])?;
                 }
             }
             WriteOp::PutIdempotencyRecord { key, record, at_s } => {
-                remembered.insert(key.as_str(), record.as_slice())?;
-                ages.insert((*at_s, key.as_str()), ())?;
+                records.insert(key.as_bytes(), record)?;
+                ages.insert(&age_key(*at_s, key), &[])?;
             }
             WriteOp::Settled(last) | WriteOp::Delivered(last) => {
                 let first = if matches!(write, WriteOp::Delivered(_)) { *last } else { 0 };
-                for row in events.extract_if(first..=*last, |_, _| true)? {
-                    backlog.events -= 1;
-                    backlog.bytes -= row?.1.value().len() as u64;
-                }
+                let (count, bytes) = events.remove_range(&first.to_be_bytes(), &last.to_be_bytes())?;
+                *backlog = Backlog { events: backlog.events.saturating_sub(count), bytes: backlog.bytes.saturating_sub(bytes) };
             }
             WriteOp::Document(number, document) => {
                 backlog.bytes += document.len() as u64;
-                documents.insert(*number, document.as_slice())?;
+                documents.insert(&number.to_be_bytes(), document)?;
             }
-            WriteOp::RemoveDocument(number) => {
-                backlog.bytes -= documents.remove(*number)?.map_or(0, |document| document.value().len() as u64)
-            }
-            WriteOp::Mark(key, value) => drop(marks.insert(key.as_slice(), value.as_slice())?),
-            WriteOp::Watch(key, Some(value)) => drop(watches.insert(key.as_slice(), value.as_slice())?),
-            WriteOp::Watch(key, None) => drop(watches.remove(key.as_slice())?),
-            WriteOp::Unmark(from, to) => marks.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?,
+            WriteOp::RemoveDocument(number) => backlog.bytes = backlog.bytes.saturating_sub(documents.remove(&number.to_be_bytes())?),
+            WriteOp::Mark(key, value) => marks.insert(key, value)?,
+            WriteOp::Watch(key, Some(value)) => watches.insert(key, value)?,
+            WriteOp::Watch(key, None) => drop(watches.remove(key)?),
+            WriteOp::Unmark(from, to) => drop(marks.remove_range(from, to)?),
             WriteOp::ExpireBefore(before_s) => {
-                let old = ages.range(..(*before_s, ""))?.take(EXPIRY_BATCH_MAX);
-                let old: Vec<_> = old.map(|age| age.map(|(key, _)| (key.value().0, key.value().1.to_owned()))).collect::<Result<_, _>>()?;
-                for (at_s, key) in old {
-                    ages.remove((at_s, key.as_str()))?;
-                    remembered.remove(key.as_str())?;
+                let end = before_s.to_be_bytes();
+                let old: Vec<_> = ages.rows((Bound::Unbounded, Bound::Excluded(&end)))?.take(EXPIRY_BATCH_MAX).collect::<Result<_, _>>()?;
+                for (key, _) in old {
+                    ages.remove(&key)?;
+                    records.remove(key.get(end.len()..).unwrap_or_default())?;
                 }
             }
         }

@@ -116,6 +116,10 @@ impl DocumentKeys {
         Ok(Self { store, keys: Mutex::new(keys) })
     }
 
+    pub(crate) fn damaged_records(&self) -> u64 {
+        self.store.damaged_records()
+    }
+
     /// Encrypts a document, and returns its row. [`Self::sync`] must follow before the row is written.
     pub(super) fn seal(&self, number: u64, document: &SpooledDocument) -> io::Result<Vec<u8>> {
         let mut body = document.body.to_vec();

@@ -8,7 +8,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use crate::{basis::WithBasis, connection::Connection, json::Decimal};
+use crate::{
+    basis::WithBasis,
+    connection::Connection,
+    json::{Decimal, Proto},
+};
 
 /// The logs of a ledger, oldest first.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -45,6 +49,10 @@ pub struct LogEnd {
     after_loss: bool,
     /// The number of entries that were lost. 0 after a planned end.
     lost_entries: Decimal,
+    /// Set if the end repaired the ledger's time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Proto<v1::MisdatedStretch>")]
+    pub misdated: Option<Proto<v1::MisdatedStretch>>,
     #[serde(skip)]
     pub loss: Option<v1::Loss>,
 }
@@ -68,6 +76,7 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
                 signed_by: end.order.iter().flat_map(|order| &order.signatures).map(|by| by.operator_id.clone()).collect(),
                 after_loss: order.loss.is_some(),
                 lost_entries: order.loss.as_ref().map_or(0, |loss| loss.lost().end - loss.size).into(),
+                misdated: end.misdated.map(Proto),
                 loss: order.loss.map(|loss| *loss),
             })
         });

@@ -12,6 +12,12 @@ use crate::{
     rules::simulation::SimulationResult,
 };
 
+/// What each member did when it was told that its system clock is right.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ClockAcceptance {
+    pub nodes: Vec<Proto<v1::NodeClock>>,
+}
+
 /// A signed command that a node has acknowledged.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CommandResult {

@@ -267,6 +267,8 @@ pub struct PayloadBackupResult {
     pub waiting: Decimal,
     /// The nodes could not read them.
     pub unavailable: Decimal,
+    /// Files of payloads and of keys that were damaged or missing, and are repaired.
+    pub repaired_files: Decimal,
 }
 
 /// The verification of a backup.
@@ -288,6 +290,19 @@ pub struct BackupVerification {
     pub damaged: Vec<String>,
     /// The files that are missing.
     pub missing: Vec<String>,
+    /// Absent if the backup has no payloads, only those of release 0.3.0, or damaged entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payloads: Option<PayloadVerification>,
+}
+
+/// The verification of a backup's payloads.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct PayloadVerification {
+    /// The payloads that the keys decrypt. Absent without `--keys`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub readable: Option<Decimal>,
+    /// The payloads that the log commits to and the backup lacks, without those that are erased, expired or not uploaded.
+    pub lacking: Decimal,
 }
 
 /// The log, recomputed from its entries and compared with a verified checkpoint.

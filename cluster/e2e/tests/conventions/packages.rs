@@ -18,9 +18,16 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-ledger", &["proofline-proto"], &["proofline-verifier"]),
     ("proofline-verifier", &["proofline-proto"], &[]),
     ("proofline-verify-page", &["proofline-verifier"], &[]),
-    ("proofline-node", &["proofline-ledger", "proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-daemon", &[], &[]),
+    ("proofline-http", &["proofline-proto"], &[]),
+    ("proofline-payload-backup", &["proofline-proto"], &[]),
+    (
+        "proofline-node",
+        &["proofline-daemon", "proofline-http", "proofline-ledger", "proofline-payload-backup", "proofline-proto", "proofline-verifier"],
+        &[],
+    ),
     ("proofline-privacy", &["proofline-proto"], &[]),
-    ("proofline-client", &["proofline-privacy", "proofline-proto", "proofline-verifier"], &[]),
+    ("proofline-client", &["proofline-payload-backup", "proofline-privacy", "proofline-proto", "proofline-verifier"], &[]),
     ("proofline-forms", &["proofline-proto"], &[]),
     ("proofline-joining", &["proofline-client"], &[]),
     (
@@ -28,7 +35,9 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[
             "proofline-client",
             "proofline-connect",
+            "proofline-daemon",
             "proofline-forms",
+            "proofline-http",
             "proofline-ledger",
             "proofline-proto",
             "proofline-tools",
@@ -37,7 +46,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         ],
         &[],
     ),
-    ("proofline-connect", &["proofline-client", "proofline-proto"], &[]),
+    ("proofline-connect", &["proofline-client", "proofline-http", "proofline-proto"], &[]),
     ("proofline-tools", &["proofline-ledger", "proofline-privacy", "proofline-proto"], &[]),
     ("proofline-traces", &["proofline-ledger", "proofline-proto", "proofline-tools"], &[]),
     (
@@ -56,6 +65,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[
             "proofline-client",
             "proofline-forms",
+            "proofline-http",
             "proofline-index",
             "proofline-ledger",
             "proofline-proto",
@@ -97,7 +107,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-relay",
             "proofline-verifier",
         ],
-        &["proofline-traces", "proofline-witness"],
+        &["proofline-payload-backup", "proofline-traces", "proofline-witness"],
     ),
     (WORKSPACE_HACK, &[], &[]),
     ("proofline-e2e", &[], LIBRARIES),
@@ -110,7 +120,18 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-benches", LIBRARIES, LIBRARIES),
     // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use them.
     ("proofline-ledger-planted", &["proofline-proto"], &[]),
-    ("proofline-node-planted", &["proofline-ledger-planted", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-node-planted",
+        &[
+            "proofline-daemon",
+            "proofline-http",
+            "proofline-ledger-planted",
+            "proofline-payload-backup",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
 ];
 
 /// The libraries that the launcher, the benchmarks and the end-to-end tests may use.

@@ -44,6 +44,7 @@ mod public_api;
 mod relay;
 mod rules;
 mod stored;
+mod time_repair;
 mod unrecorded;
 mod upgrade;
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proofline_client::{Client, PayloadUpload, Profile, RetryPolicy, commit_to};
 use proofline_cluster::{Plan, Tls};
-use proofline_ledger::limits::APPLY_VERSION;
+use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use serde_json::json;
 
 use crate::{
@@ -68,7 +68,7 @@ async fn batches_reach_old_nodes_and_what_they_stored_is_erased_by_session_after
 
     mixed.cluster.stop_all().await.unwrap();
     mixed.cluster.start_all().await.unwrap();
-    if version.apply_version() < APPLY_VERSION {
+    if version.apply_version() < APPLY_VERSION_FINAL {
         mixed.done(&new, "upgrade --signer ALICE --signer BOB");
     }
     for node in &nodes {

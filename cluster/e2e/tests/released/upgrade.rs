@@ -12,7 +12,7 @@ use std::{
 
 use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{Binaries, Plan, PlannedRelay, RelaySettings, Tls, http, terminate};
-use proofline_ledger::limits::APPLY_VERSION;
+use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use proofline_proto::v1;
 use prost::bytes::Bytes;
 use serde_json::json;
@@ -88,7 +88,7 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(version.apply_version()).unwrap();
     let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
-    let can_be_raised = version.apply_version() < APPLY_VERSION;
+    let can_be_raised = version.apply_version() < APPLY_VERSION_FINAL;
     if can_be_raised {
         let early = mixed.run(&new, UPGRADE);
         assert_ne!(early.code, Some(0), "nodes of the earlier release do not know the version: {early:?}");
@@ -147,7 +147,7 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
         }
         assert_eq!(shown(), load.count(), "each event of {session} is there once");
     }
-    assert_eq!(mixed.done(&new, "status")["status"]["apply_version"], APPLY_VERSION);
+    assert_eq!(mixed.done(&new, "status")["status"]["apply_version"], APPLY_VERSION_FINAL);
     assert!(entries(&plan).await.starts_with(&before), "an old entry has changed");
     mixed.done(&new, "replay");
 

@@ -1,12 +1,18 @@
-//! A node whose clock is a year ahead, from its start on and all at once.
+//! Nodes whose clocks are a year ahead, from their start on or all at once.
 
 use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use proofline_cluster::Tls;
-use proofline_kit::{Collector, POLL_INTERVAL, TIMEOUT, World, inputs::event, prelude::*};
+use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    Collector, POLL_INTERVAL, TIMEOUT, World, eventually, expect,
+    inputs::event,
+    payloads::{commit, get, put},
+    prelude::*,
+    program,
+};
 use proofline_proto::v1;
 use prost::Message as _;
 use tonic_health::pb::health_check_response::ServingStatus::NotServing;
@@ -103,28 +109,79 @@ async fn of_two_nodes_whose_clocks_are_a_year_apart_neither_accepts_anything() {
     world.repeat_through("gateway", request, &[0, 1]).await;
 }
 
+/// Appends an event, and returns how far its commit time is ahead of the true time, in days.
+async fn days_ahead(world: &World, gateway: &mut Collector) -> u64 {
+    let index = world.append_through(gateway, &[0, 1, 2]).await;
+    world.published(0, index + 1).await;
+
+    let entry = world.audit(0, "auditor").get_entry(v1::GetEntryRequest { index }).await.unwrap().into_inner();
+    let core = v1::EntryCore::decode(v1::Entry::decode(entry.entry.as_slice()).unwrap().core).unwrap();
+    (Duration::from_nanos(core.committed_unix_ns) + Duration::from_secs(60)).checked_sub(UNIX_EPOCH.elapsed().unwrap()).unwrap().as_secs()
+        / 86_400
+}
+
+/// Waits until so many nodes report a kind of problem.
+async fn reported_by(world: &World, kind: &str, nodes: usize) {
+    eventually(&format!("{nodes} nodes report {kind}"), async || {
+        let status = world.status(0).await;
+        let answering = || status.nodes.iter().filter(|node| node.error.is_empty());
+        answering().count() == 3 && answering().filter(|node| node.problems.iter().any(|problem| problem.kind == kind)).count() == nodes
+    })
+    .await;
+}
+
 #[tokio::test]
-async fn a_leader_whose_clock_jumps_a_year_ahead_accepts_nothing_and_gives_up_the_lead() {
+async fn a_step_of_any_number_of_clocks_is_committed_only_once_an_operator_accepts_it() {
     let (mut world, mut gateway, clocks) = clocked([RIGHT; 3]).await;
     for place in 0..3 {
         clocks.start(&mut world, place);
     }
-    world.append_through(&mut gateway, &[0, 1, 2]).await;
-    let led = world.leader().await;
-    clocks.set(led, YEAR_AHEAD);
-    // Batches keep coming through the jump: each is refused, or dated by a clock that is right.
-    let mut last = 0;
-    let until = Instant::now() + TIMEOUT;
-    while world.leader().await == led {
-        assert!(Instant::now() < until, "the node whose clock jumped kept the lead");
-        last = world.append_through(&mut gateway, &[0, 1, 2]).await;
+
+    let leader = world.leader().await;
+    for stepped in 1..=3 {
+        clocks.set((leader + stepped - 1) % 3, YEAR_AHEAD);
+        reported_by(&world, "clock_step", stepped).await;
+        assert_eq!(days_ahead(&world, &mut gateway).await, 0);
+        expect(&world.typed("admin", "status"), 7, "set ahead by 365 days");
     }
-    last = last.max(world.append_through(&mut gateway, &[0, 1, 2]).await);
-    let around = (led + 1) % 3;
-    world.published(around, last + 1).await;
-    let entry = world.audit(around, "auditor").get_entry(v1::GetEntryRequest { index: last }).await;
-    let entry = v1::Entry::decode(entry.unwrap().into_inner().entry.as_slice()).unwrap();
-    let committed = Duration::from_nanos(v1::EntryCore::decode(entry.core).unwrap().committed_unix_ns);
-    let now = UNIX_EPOCH.elapsed().unwrap();
-    assert!(committed.abs_diff(now) < Duration::from_secs(60), "committed at {committed:?}, now {now:?}");
+
+    // The operator's own clock must agree.
+    expect(&world.typed("admin", "cluster clock accept"), 7, "NOT ACCEPTED");
+    assert_eq!(days_ahead(&world, &mut gateway).await, 0);
+
+    let mut accept = program("proofline");
+    accept.envs(clocks.environment(0)).arg("--profile").arg(world.plan().profile("admin")).args(["cluster", "clock", "accept"]);
+    expect(&world.output(&mut accept), 0, "accepted a step");
+    reported_by(&world, "clock_step", 0).await;
+    assert_eq!(days_ahead(&world, &mut gateway).await, 365);
+}
+
+#[tokio::test]
+async fn a_cluster_that_starts_with_wrong_clocks_keeps_its_payloads_and_can_be_repaired() {
+    let (mut world, mut gateway, clocks) = clocked([YEAR_AHEAD; 3]).await;
+    world.cluster.start_all().await.unwrap();
+    world.sign_as_registrars(&["payload", "retention", "set", "30", "--tenant", TENANT, "--reason", "law"]);
+    let given = commit(&world, &mut gateway, b"a prompt", &[0, 1, 2]).await;
+    put(&world, 0, &given).await.unwrap();
+    world.cluster.stop_all().await.unwrap();
+
+    for place in 0..3 {
+        clocks.start(&mut world, place);
+    }
+    assert_eq!(days_ahead(&world, &mut gateway).await, 365);
+    reported_by(&world, "retention_paused", 3).await;
+    world.sign("rita", &["contain", "revoke", "while-wrong", "--reason", "a test"]);
+
+    world.cluster.stop_all().await.unwrap();
+    world.cluster.start_all().await.unwrap();
+    reported_by(&world, "time_ahead", 3).await;
+    world.sign("rita", &["contain", "revoke", "once-right", "--reason", "a test"]);
+
+    world.sign_as_registrars(&["cluster", "clock", "repair", "--reason", "a bad time server"]);
+    reported_by(&world, "time_ahead", 0).await;
+    for place in 0..3 {
+        assert_eq!(get(&world, place, &given).await.unwrap().content, given.content);
+    }
+    assert_eq!(world.of_tenant(&["containment", "list"])["containments"].as_array().unwrap().len(), 2);
+    world.text(&["evidence", "replay"]);
 }

@@ -205,6 +205,7 @@ run connect codex --dry-run
 EXIT=7 run doctor codex
 
 # A second log
+run cluster clock accept
 run cluster logs prepare
 run cluster logs end --reason test --log-key "$(field log_key)" "${registrars[@]}"
 append < <(event sub main payments "$(intent 10 get crm://7)")

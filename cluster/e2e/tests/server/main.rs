@@ -26,6 +26,7 @@ mod json_output;
 mod lineage;
 mod long_log;
 mod membership;
+mod moving;
 mod operating;
 mod outlets;
 mod payload_batches;

@@ -5,12 +5,13 @@ use std::{fs, path::Path};
 use futures::future::join_all;
 use proofline_cluster::Tls;
 use proofline_kit::{
-    World, files,
+    World, eventually, files,
     inputs::noise,
     payloads::{Given, commit, committing, directory, get, holds, put},
     peer::{member, peer_at},
     prelude::*,
     status::reason,
+    succession::Damage,
 };
 use proofline_proto::{
     peer,
@@ -60,6 +61,29 @@ async fn a_damaged_payload_keeps_nobody_from_the_others_and_is_fetched_by_whoeve
     let place = peer::PayloadPlace { index: given[0].index, digest: given[0].digest.clone() };
     let own = peer_at(&world, 1, "node-1").fetch_payload(place).await.unwrap().into_inner();
     assert_eq!(own.content, given[0].content, "and it is mended");
+}
+
+#[tokio::test]
+async fn a_node_finds_a_damaged_key_by_itself_and_reports_it_until_another_node_has_the_payloads() {
+    let mut world = World::start(3, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    let given = commit(&world, &mut gateway, b"a prompt", &[0, 1, 2]).await;
+    put(&world, 0, &given).await.unwrap();
+    for place in 0..3 {
+        holds(&world, place, 1).await;
+    }
+
+    world.cluster.stop_all().await.unwrap();
+    for key in files(&directory(&world, 0, "keys")) {
+        Damage::MiddleBit.apply(&key);
+    }
+    start(&mut world, 0).await;
+    eventually("the damage is reported", async || world.metric(0, "proofline_payloads_damaged").await == 1).await;
+
+    start(&mut world, 1).await;
+    eventually("the damage is repaired", async || world.metric(0, "proofline_payloads_damaged").await == 0).await;
+    let place = peer::PayloadPlace { index: given.index, digest: given.digest };
+    assert_eq!(peer_at(&world, 0, "node-2").fetch_payload(place).await.unwrap().into_inner().content, given.content);
 }
 
 /// Starts a node without waiting for a leader: the others may be down.

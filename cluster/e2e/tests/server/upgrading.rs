@@ -21,8 +21,8 @@ async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version()
     expect(&world.run("admin", &["status"]), 0, "apply version   1; every answering node supports 3");
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
-    let unknown = world.command(&["alice", "bob"], raise(4)).await.unwrap_err();
-    assert!(unknown.message().contains("which knows apply version 3"), "{unknown:?}");
+    let unknown = world.command(&["alice", "bob"], raise(5)).await.unwrap_err();
+    assert!(unknown.message().contains("which knows apply version 4"), "{unknown:?}");
 
     // An unreachable node may run an older release.
     let down = (world.leader().await + 1) % 3;

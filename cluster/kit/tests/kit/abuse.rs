@@ -1,6 +1,6 @@
 //! Callers that send too much, read too little, or send garbage get definite errors, and other callers are unaffected.
 
-use std::time::Duration;
+use std::{marker::PhantomData, time::Duration};
 
 use proofline_kit::{Kit, TIMEOUT, inputs::event, prelude::*};
 use proofline_proto::v1;
@@ -54,24 +54,25 @@ async fn bytes_that_are_no_http2_are_turned_away() {
 }
 
 /// Sends bytes as they are in the place of a message.
-struct RawCodec;
+#[derive(Default)]
+pub(crate) struct RawCodec<Response>(PhantomData<Response>);
 
-impl Codec for RawCodec {
+impl<Response: prost::Message + Default + 'static> Codec for RawCodec<Response> {
     type Encode = Vec<u8>;
-    type Decode = v1::AppendResponse;
+    type Decode = Response;
     type Encoder = RawEncoder;
-    type Decoder = ProstDecoder<v1::AppendResponse>;
+    type Decoder = ProstDecoder<Response>;
 
     fn encoder(&mut self) -> RawEncoder {
         RawEncoder
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<v1::AppendRequest, v1::AppendResponse>::default().decoder()
+        ProstCodec::<(), Response>::default().decoder()
     }
 }
 
-struct RawEncoder;
+pub(crate) struct RawEncoder;
 
 impl Encoder for RawEncoder {
     type Item = Vec<u8>;
@@ -87,7 +88,7 @@ async fn append_bytes(kit: &Kit, bytes: Vec<u8>) -> Result<v1::AppendResponse, S
     let mut grpc = tonic::client::Grpc::new(kit.channel(0, "gateway"));
     grpc.ready().await.unwrap();
     let path = http::uri::PathAndQuery::from_static("/proofline.v1.Ingest/Append");
-    grpc.unary(tonic::Request::new(bytes), path, RawCodec).await.map(tonic::Response::into_inner)
+    grpc.unary(tonic::Request::new(bytes), path, RawCodec::default()).await.map(tonic::Response::into_inner)
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ fn nobody_signs_unasked_or_what_another_ledger_is_meant_by() {
 fn a_genesis_made_from_public_keys_is_the_one_that_a_cluster_was_founded_with() {
     let root = tempfile::tempdir().unwrap();
     let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
+    plan.begin_under(proofline_ledger::limits::APPLY_VERSION_FINAL).unwrap();
     let founded = fs::read(plan.root.join("genesis.bin")).unwrap();
     let [file, out, policy] = ["genesis.toml", "made.bin", "made.policy"].map(|name| root.path().join(name));
     fs::write(&file, written(&v1::Genesis::decode(founded.as_slice()).unwrap())).unwrap();

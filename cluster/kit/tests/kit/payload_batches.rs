@@ -41,7 +41,7 @@ async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
     let head = kit.ingest(0, "gateway").get_collector_head(head).await.unwrap().into_inner();
     let is_same_hour = log_entries(&kit, 0, &uploads[..1]).await[0].committed_unix_ns / 3_600_000_000_000
         == proofline_proto::clock::now_unix_ns() / 3_600_000_000_000;
-    assert!(head.apply_version == 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour), "{head:?}");
+    assert!(head.apply_version >= 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour), "{head:?}");
 }
 
 #[tokio::test]

@@ -95,6 +95,7 @@ const DOORS: &str = "
     ListMembers          *      *     *        *        * *     * *       * *
     AnnounceLogServer    -      -     -        -        - *     - -       - -
     FinishBackup         -      -     -        -        - *     - -       - -
+    AcceptClock          -      -     -        -        - -     - -       - *
     GetAdmissionInputs   -      -     -        -        - *     - *       - *
     ProveSigners         -      -     -        -        * *     * *       * *
     ListLossReports      -      -     -        -        t *     t *       t *
@@ -209,6 +210,7 @@ async fn about_everything(kit: &Kit, identity: &str) -> Vec<Called> {
         called("ListMembers", about, "Ok", cluster.list_members(v1::ListMembersRequest {}).await),
         called("AnnounceLogServer", about, "InvalidArgument MALFORMED", cluster.announce_log_server(v1::LogServer::default()).await),
         called("FinishBackup", about, "Ok", cluster.finish_backup(v1::FinishBackupRequest {}).await),
+        called("AcceptClock", about, "Ok", cluster.accept_clock(v1::AcceptClockRequest::default()).await),
         called("GetAdmissionInputs", about, "Ok", cluster.get_admission_inputs(v1::GetAdmissionInputsRequest {}).await),
         called("ProveSigners", about, "Ok", cluster.prove_signers(v1::ProveSignersRequest::default()).await),
         called("BeginBackup", about, "Ok", logs.begin_backup(v1::BeginBackupRequest::default()).await),

@@ -2,5 +2,6 @@
 
 mod answers;
 mod backup;
+mod payload_backup;
 mod reading;
 mod writing;

@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use proofline_cluster::RelaySettings;
-use proofline_kit::{Kit, eventually, inputs::RULES, outcomes, prelude::*};
+use proofline_cluster::{RelaySettings, TENANT};
+use proofline_kit::{
+    Kit, eventually, files,
+    inputs::{RULES, noise},
+    outcomes,
+    payloads::{commit, directory, holds, put},
+    prelude::*,
+};
 use proofline_proto::{clock, v1::OutcomeStatus};
 use serde_json::{Value, json};
 
@@ -52,4 +58,28 @@ async fn a_call_that_never_reports_gets_an_unknown_outcome() {
     kit.advance(MONTH);
     eventually("the call has an outcome", async || kit.unresolved() == 0).await;
     assert_eq!(outcomes(kit.events())[0].status(), OutcomeStatus::Unknown);
+}
+
+#[tokio::test]
+async fn expired_payloads_leave_the_disk_within_a_week_although_nothing_is_written() {
+    const BYTES: u64 = 200_000;
+    let kit = Kit::start();
+    kit.sign_as_registrars(&["payload", "retention", "set", "29", "--tenant", TENANT, "--reason", "law"]);
+    let mut gateway = kit.collector("gateway").await;
+    for seed in 0..10 {
+        let given = commit(&kit, &mut gateway, &noise(seed, BYTES.try_into().unwrap()), &[0]).await;
+        put(&kit, 0, &given).await.unwrap();
+    }
+
+    let stored_bytes = || {
+        let data =
+            files(&directory(&kit, 0, "db")).into_iter().filter(|file| file.extension().is_some_and(|it| it == "sst" || it == "log"));
+        data.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
+    };
+    assert!(stored_bytes() > 10 * BYTES);
+
+    kit.advance(MONTH);
+    holds(&kit, 0, 0).await;
+    kit.advance(Duration::from_hours(6 * 24));
+    eventually("no payload is left in a file", async || stored_bytes() < BYTES).await;
 }

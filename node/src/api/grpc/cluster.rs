@@ -51,14 +51,16 @@ impl Cluster for LogRouter {
         let api = self.node()?;
         api.check_begun()?;
         let membership = api.raft.metrics().borrow().membership_config.clone();
+        let members = api.peers.members();
         let voter = |node_id| {
-            let member = membership.membership().get_node(&node_id)?;
+            let member = members.get(&node_id)?;
             Some(v1::Member { node_id, name: member.name.clone(), client_address: member.client_address.clone(), ..Default::default() })
         };
         Ok(Response::new(v1::ListMembersResponse {
             voters: membership.voter_ids().filter_map(voter).collect(),
             version: membership.log_id().map_or(0, |at| at.index),
             log_servers: api.log_servers.current(),
+            time_unix_ns: unix_ns().max(api.progress.borrow().last_committed.0),
         }))
     }
 
@@ -102,6 +104,13 @@ impl Cluster for LogRouter {
         let last = api.last_backup.clone();
         blocking(move || last.set(unix_ns()).map_err(|error| Status::internal(format!("cannot record the backup: {error}")))).await?;
         Ok(Response::new(v1::FinishBackupResponse {}))
+    }
+
+    async fn accept_clock(&self, request: Request<v1::AcceptClockRequest>) -> Result<Response<v1::AcceptClockResponse>, Status> {
+        let (api, caller) = (self.node()?, caller(&request)?);
+        api.check_role(&caller, Rpc::AcceptClock, TenantScope::Everything)?;
+        tracing::info!(%caller, "accepting the system clocks was requested");
+        Ok(Response::new(api.accept_clocks(request.into_inner()).await))
     }
 
     async fn list_loss_reports(&self, request: Request<v1::ListLossReportsRequest>) -> Result<Response<v1::LossReportList>, Status> {

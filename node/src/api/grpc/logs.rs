@@ -20,6 +20,7 @@ use super::{
     open_log::{blocking, fault, page},
     status::{malformed, refusal_status, refused, retryable_status},
 };
+use crate::time;
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
     storage::{log_keys::signed_alone, signed_tree::SignedTree},
@@ -180,10 +181,14 @@ impl NodeContext {
     pub(super) async fn check_successor(&self, command: &v1::SignedCommand) -> Result<(), Status> {
         let action = v1::Command::decode(&command.command[..]).ok().and_then(|command| command.action);
         // The ledger itself refuses a loss, and an order without a key.
-        let Some(Action::EndLog(v1::EndLog { log_public_key, loss: None, .. })) = action else { return Ok(()) };
+        let Some(Action::EndLog(v1::EndLog { log_public_key, loss: None, time_repair, .. })) = action else { return Ok(()) };
         if log_public_key.is_empty() {
             return Ok(());
         }
+        if let Some(repair) = time_repair.filter(|_| command.origin == *self.newest_origin()) {
+            self.check_clock_for(repair)?;
+        }
+
         let found = self.prepare_successor(log_public_key).await?;
         // If the log has changed meanwhile, this is a retry of the same order.
         if found.ready || command.origin != *self.newest_origin() {
@@ -192,5 +197,18 @@ impl NodeContext {
         let missing = found.voters.iter().chain(&found.witnesses).filter(|it| !it.problem.is_empty());
         let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.name, it.problem)).collect();
         Err(refused(Reason::SuccessorNotReady, format!("the log continues, because its successor could not begin. {}", missing.join("; "))))
+    }
+
+    /// Refuses to repair time with a clock that the order contradicts, or that is as far ahead as the ledger.
+    fn check_clock_for(&self, repair: v1::TimeRepair) -> Result<(), Status> {
+        let (clock, committed) = (i128::from(time::unix_ns()), i128::from(self.progress.borrow().last_committed.0));
+        let problem = if i128::from(repair.at_unix_ns) > clock + time::STEP_MAX_NS {
+            "the order was written after the time of this node's clock: one of the two clocks is wrong"
+        } else if committed <= clock + time::STEP_MAX_NS {
+            "the ledger's time is not ahead of this node's clock: if it is wrong, correct the nodes' clocks first"
+        } else {
+            return Ok(());
+        };
+        Err(refused(Reason::SuccessorNotReady, format!("the log continues, because {problem}")))
     }
 }

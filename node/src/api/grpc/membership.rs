@@ -70,16 +70,13 @@ impl NodeContext {
         let members = self.peers.members();
         let asked = members.iter().map(|(node_id, member)| self.member_status(*node_id, member));
         let nodes: Vec<NodeStatus> = futures::future::join_all(asked).await;
-        let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
-        let alive = nodes.iter().filter(|node| node.error.is_empty() && voters.contains(&node.node_id)).count();
-        let quorum = voters.len() / 2 + 1;
         let term = self.raft.metrics().borrow().current_term;
         let leader_id = match *self.leadership.borrow() {
             Leadership::NoLeader => 0,
             Leadership::Other(leader) => leader,
             Leadership::Elected | Leadership::Here | Leadership::NoQuorum => self.peers.node_id(),
         };
-        let failure_tolerance = u32::try_from(alive.saturating_sub(quorum)).unwrap_or(0);
+        let failure_tolerance = self.failure_tolerance(&nodes);
         let apply_version = self.progress.borrow().apply_version;
         ClusterStatusResponse {
             origin: self.newest_origin().to_string(),
@@ -185,7 +182,12 @@ impl NodeContext {
     async fn check_new(&self, node_id: u64, member: &Member) -> Result<(), Status> {
         match self.peers.members().get(&node_id) {
             Some(known) if known == member => return Ok(()),
-            Some(known) => return Err(refused(Reason::OtherMember, format!("node {node_id} is a member already, as {known}"))),
+            Some(known) => {
+                return Err(refused(
+                    Reason::OtherMember,
+                    format!("node {node_id} is a member already, as {known}. To give it another address, edit `[[members]]` on every node"),
+                ));
+            }
             None => (),
         }
         let answer = self.probe(member).await;

@@ -13,7 +13,7 @@ use proofline_proto::{
         ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, ProposeRequest, ProposeResponse, PublishedCheckpoint, SnapshotChunk,
         StorePayloadResponse, TakeOverRequest, TakeOverResponse, VoteRequest, VoteResponse, item, peer_server::Peer,
     },
-    v1::{GetErasureRequest, NodeErasure, NodeRole, NodeStatus},
+    v1::{AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, NodeRole, NodeStatus},
 };
 use proofline_proto::{
     peer::{FetchEndedLogRequest, FetchPayloadsRequest, GetArrivalsRequest, GetArrivalsResponse, PrepareLogRequest, StorePayloadsRequest},
@@ -217,6 +217,11 @@ impl Peer for PeerService {
         }))
     }
 
+    async fn accept_clock(&self, request: Request<AcceptClockRequest>) -> Result<Response<NodeClock>, Status> {
+        self.check_caller(&request, PeerCallKind::Service)?;
+        Ok(Response::new(self.0.accept_own_clock(request.into_inner())))
+    }
+
     async fn exchange_checkpoint(&self, request: Request<PublishedCheckpoint>) -> Result<Response<PublishedCheckpoint>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let shown_by = self.sender(&request);
@@ -308,14 +313,13 @@ fn cosign_status(error: &CosignError) -> Status {
         | CosignError::Ended(_)
         | CosignError::BehindSigned { .. }
         | CosignError::Inconsistent { .. }
-        | CosignError::NotAuthentic(_)
-        | CosignError::AheadOfTime { .. } => refused(Reason::NotCosigned, error.to_string()),
+        | CosignError::NotAuthentic(_) => refused(Reason::NotCosigned, error.to_string()),
         CosignError::Store(_) | CosignError::SignedTree(_) | CosignError::Origin(_) => Status::internal(error.to_string()),
     }
 }
 
 impl NodeContext {
-    /// Returns this node's status. Every other node polls it once a second, so it reads one row, off the async threads.
+    /// Returns this node's status. Every other node polls it once a second, so it reads only single rows.
     pub(super) async fn own_status(&self) -> Result<NodeStatus, Status> {
         let node_id = self.peers.node_id();
         let member = self.peers.members().remove(&node_id).unwrap_or_default();
@@ -355,6 +359,8 @@ impl NodeContext {
             ending: self.certificates.expiring(),
             moved_logs: self.state.ended().moved(head.size.log()).into_iter().collect(),
             last_backup_unix_ns: self.last_backup.unix_ns(),
+            problems: self.problems(),
+            retention_unix_ns: self.payloads.vault().retention_clock().now(),
         })
     }
 }

@@ -2,16 +2,19 @@
 
 use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path, time::Instant};
 
-use proofline_ledger::{CommittedPayload, EntryIndex, listing};
+use proofline_ledger::listing;
 use proofline_proto::{logs, v1};
-use proofline_verifier::verify_payload;
 
-use super::{refuse, survivor::ScratchDir};
+use super::{
+    payloads::{self, RestoredPayloads},
+    refuse,
+    survivor::ScratchDir,
+};
 use crate::{
     cli::arguments::RehearseArgs,
     config::Config,
     error::NodeError,
-    payloads::{DecryptedPayload, DiskReserve, PutOutcome, Vault, VerifiedPayload},
+    payloads::DiskReserve,
     server::{InitMode, initialise},
     storage::{
         backup::BackupReader,
@@ -41,7 +44,7 @@ pub(super) fn new_node(backup: &BackupReader, config: &Config) -> Result<v1::Nod
 }
 
 /// Fills the node's empty data directory, unless an earlier plan did so from the same backup. Returns what became of the payloads.
-pub(super) fn restore(backup: &BackupReader, config: &Config, payload_keys: Option<&Path>) -> Result<String, NodeError> {
+pub(super) fn restore(backup: &BackupReader, config: &Config, payload_keys: Option<&Path>) -> Result<RestoredPayloads, NodeError> {
     payload_keys.map(|keys| backup.check_payload_keys(keys)).transpose()?;
     let (marker, newest) = (config.data_dir.join(RESTORED), backup.heads.last().map(|head| head.checkpoint.clone()).unwrap_or_default());
     initialise(config, InitMode::Join)?;
@@ -54,7 +57,7 @@ pub(super) fn restore(backup: &BackupReader, config: &Config, payload_keys: Opti
     {
         return refuse(format!("{} has another state: restore into an empty directory", dir.root().display()));
     }
-    restore_payloads(backup, &dir, payload_keys, config.payload_reserve)
+    payloads::restore(backup, &dir, payload_keys, config.payload_reserve)
 }
 
 /// Restores a backup into a temporary directory, which it then deletes. Opens no connection, and makes no successor.
@@ -73,8 +76,8 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
     let dir = DataDir::open(&scratch.0, NodeIdentity { origin: genesis.origin.clone(), node_id: 1 })?;
     replay(&backup, &dir)?;
     crate::genesis::check(&*StateStore::open(&dir)?.0.view(), &genesis)?;
-    let (payloads, sizes) = (restore_payloads(&backup, &dir, keys, DiskReserve::Bytes(0))?, backup.sizes()?);
-    Ok(format!(
+    let (payloads, sizes) = (payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?, backup.sizes()?);
+    payloads.conclude(format!(
         "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature and state commitment.\n{payloads}\n\
          Nothing was kept. To check whose backup it is: proofline cluster backup {0} --check",
         backup.root.display(),
@@ -87,33 +90,4 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
 
 fn replay(backup: &BackupReader, dir: &DataDir) -> Result<(), NodeError> {
     Ok(backup.replay(RestoreTarget::begin(dir)?, &backup.sizes()?, || false)?.finish()?)
-}
-
-/// The log is replayed first, so the store refuses whatever was erased or has expired.
-fn restore_payloads(backup: &BackupReader, dir: &DataDir, keys: Option<&Path>, reserve: DiskReserve) -> Result<String, NodeError> {
-    let Some(keys) = keys else {
-        let why = if backup.has_payloads() { "give the directory of their keys as --payload-keys" } else { "the backup has none" };
-        return Ok(format!("No payload is restored: {why}."));
-    };
-    let ((store, _writer), vault) = (StateStore::open(dir)?, Vault::open(&dir.payloads(), reserve)?);
-    let (mut restored, mut left_out) = (0, 0);
-    backup.each_payload_file(keys, |file, payloads| {
-        let (count, mut verified) = (payloads.len(), Vec::new());
-        for v1::UploadedPayload { index, digest, salt, content } in payloads {
-            let entry = vault.entry_in_any_log(&store, EntryIndex(index))?;
-            let Some(committed) = entry.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
-            if let Err(mismatch) = verify_payload(&committed.commitment, &salt, &content) {
-                return refuse(format!("{}: the payload of entry {index} is wrong: {mismatch}", file.display()));
-            }
-            verified.push(VerifiedPayload { committed, plain: DecryptedPayload { salt, content: content.into() } });
-        }
-        let outcomes = vault.put_all(&*store.view(), &verified)?;
-        if outcomes.contains(&PutOutcome::Full) {
-            return refuse(format!("the disk of {} has no room for the payloads", dir.root().display()));
-        }
-        let kept = outcomes.iter().filter(|outcome| **outcome == PutOutcome::Kept).count();
-        (restored, left_out) = (restored + kept, left_out + count - kept);
-        Ok(())
-    })?;
-    Ok(format!("{restored} payloads are restored; {left_out} are erased, expired or of lost entries. Repeat any erasure after the backup."))
 }

@@ -13,10 +13,11 @@ use rustls::{
     server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier},
     version::TLS13,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use thiserror::Error;
 
 use super::{SpiffeError, SpiffeId, verifier::NodeVerifier};
+use crate::time::TlsClock;
 
 const ALPN: &[u8] = b"h2";
 
@@ -143,7 +144,7 @@ impl Credentials {
     pub(crate) fn check(&self, chain: &[CertificateDer<'_>], shown_by: CertificateUsage) -> Result<(), rustls::Error> {
         self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
-        let (roots, now) = (Arc::clone(&self.loaded.load().roots), UnixTime::now());
+        let (roots, now) = (Arc::clone(&self.loaded.load().roots), TlsClock::now());
         match shown_by {
             CertificateUsage::Server => {
                 let algorithms = self.provider.signature_verification_algorithms.all;
@@ -175,7 +176,7 @@ impl Credentials {
         let loaded = self.loaded.load();
         let algorithms = self.provider.signature_verification_algorithms;
         let verifier = NodeVerifier::new(Arc::clone(&loaded.roots), expected, algorithms);
-        let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+        let mut config = ClientConfig::builder_with_details(Arc::clone(&self.provider), Arc::new(TlsClock))
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
@@ -215,7 +216,7 @@ impl LoadedCredentials {
         let named = verifier().build().map_err(refused)?;
         let anybody = verifier().allow_unauthenticated().build().map_err(refused)?;
         let server = |callers, protocols: &[&[u8]]| {
-            let server = ServerConfig::builder_with_provider(Arc::clone(provider))
+            let server = ServerConfig::builder_with_details(Arc::clone(provider), Arc::new(TlsClock))
                 .with_protocol_versions(&[&TLS13])
                 .and_then(|builder| builder.with_client_cert_verifier(callers).with_single_cert(chain.clone(), key.clone_key()));
             let mut server = server.map_err(|source| CredentialsError::Refused { path: files.certificate.clone(), source })?;

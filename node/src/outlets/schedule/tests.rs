@@ -101,6 +101,8 @@ fn a_receiver_that_asks_for_patience_gets_it_and_no_message_comes_with_the_other
     let asked = Some(Duration::from_secs(120));
     assert_eq!(backoff(OutletProtocol::SharedSignals, standing("a"), RETRY_POLICY, asked), asked);
     assert!(backoff(OutletProtocol::SharedSignals, standing("a"), RETRY_POLICY, Some(Duration::ZERO)).unwrap() >= FIRST);
+    let (late, soon) = (RetryState { age: Duration::from_secs(60), ..standing("a") }, Some(2 * FIRST));
+    assert_eq!(backoff(OutletProtocol::Slack, late, RETRY_POLICY, soon), soon, "the schedule alone would wait four minutes");
     let apart: std::collections::BTreeSet<_> =
         ["a", "b", "c", "d"].map(|jti| backoff(OutletProtocol::Webhook, standing(jti), RETRY_POLICY, None)).into();
     assert!(apart.len() > 2, "{apart:?}");

@@ -17,6 +17,7 @@ use super::{
     transfer, unreachable, unusable,
 };
 use crate::{
+    member::AddressBook,
     net::tls::{AddressError, Transport},
     raft::{
         elections::LeaderLiveness,
@@ -36,6 +37,7 @@ pub struct PeerNetwork {
     transport: Transport,
     leads: LeaderLiveness,
     directories: DirectoryIds,
+    addresses: AddressBook,
     /// By node, and by the address that it was reached at.
     reaches: BTreeMap<(u64, String), Arc<Reachability>>,
 }
@@ -44,7 +46,13 @@ impl PeerNetwork {
     /// Creates the network from the transport, this node's leader status, and the peers' data directory ids.
     #[must_use]
     pub fn new(transport: Transport, leads: LeaderLiveness, directories: DirectoryIds) -> Self {
-        Self { transport, leads, directories, reaches: BTreeMap::new() }
+        Self { transport, leads, directories, addresses: AddressBook::default(), reaches: BTreeMap::new() }
+    }
+
+    /// Calls the members at their configured addresses.
+    #[must_use]
+    pub fn with_addresses(self, addresses: AddressBook) -> Self {
+        Self { addresses, ..self }
     }
 }
 
@@ -52,6 +60,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
     type Network = PeerConnection;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerConnection {
+        let member = &self.addresses.locate(target, member);
         let address = member.peer_address.clone();
         let reach = self.reaches.entry((target, address.clone())).or_insert_with(|| Arc::new(Reachability::new(target, address)));
         PeerConnection {

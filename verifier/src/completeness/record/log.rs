@@ -29,11 +29,15 @@ pub(crate) enum Placement {
 }
 
 impl Placement {
-    pub(crate) fn of(entry: &LogEntry, query: &v1::TenantQuery) -> Self {
+    /// A misdated entry is within every period that it may be of.
+    pub(crate) fn of(entry: &LogEntry, query: &v1::TenantQuery, misdated: Option<v1::MisdatedStretch>) -> Self {
         let (index, unix_ns) = (entry.index.0, entry.committed_unix_ns);
-        if index < query.from_index || unix_ns < query.from_unix_ns {
+        let (from_unix_ns, to_unix_ns) = (query.from_unix_ns, query.to_unix_ns);
+        let (from_unix_ns, to_unix_ns) = misdated.map_or((from_unix_ns, to_unix_ns), |stretch| stretch.widen(from_unix_ns, to_unix_ns));
+
+        if index < query.from_index || unix_ns < from_unix_ns {
             Self::Before
-        } else if (query.to_index != 0 && index >= query.to_index) || (query.to_unix_ns != 0 && unix_ns >= query.to_unix_ns) {
+        } else if (query.to_index != 0 && index >= query.to_index) || (to_unix_ns != 0 && unix_ns >= to_unix_ns) {
             Self::After
         } else {
             Self::Within
@@ -95,6 +99,7 @@ pub(super) struct LogRecord {
     pub(super) kinds_from: Option<u64>,
     /// How the log before this one ended, if by a loss.
     pub(super) loss_before: Option<v1::Loss>,
+    pub(super) misdated: Option<v1::MisdatedStretch>,
     pub(super) entries: Vec<KnownEntry>,
     lists: BTreeMap<EntryKey, KnownList>,
     /// The activities of the period's events before `kinds_from`, as counted here and as the node reports them.
@@ -105,7 +110,7 @@ pub(super) struct LogRecord {
 }
 
 impl LogRecord {
-    pub(super) fn new(checkpoint: &VerifiedCheckpoint, note: &[u8], commitment_index: u64) -> Self {
+    pub(super) fn new(checkpoint: &VerifiedCheckpoint, note: &[u8], commitment_index: u64, misdated: Option<v1::MisdatedStretch>) -> Self {
         let map_of_loss = checkpoint.end.filter(|end| end.size() == checkpoint.size && commitment_index == checkpoint.size.0);
         let commitment = map_of_loss.and_then(|end| end.map_root).map(|map_root| Commitment {
             index: EntryIndex(commitment_index),
@@ -122,6 +127,7 @@ impl LogRecord {
             commitment,
             kinds_from: None,
             loss_before: None,
+            misdated,
             entries: Vec::new(),
             lists: BTreeMap::new(),
             counted_activity: BTreeMap::new(),
@@ -187,7 +193,7 @@ impl LogRecord {
             _ => 0,
         };
         self.kinds_from = self.kinds_from.or((version >= KINDS_VERSION).then_some(index));
-        let placement = Placement::of(entry, query);
+        let placement = Placement::of(entry, query, self.misdated);
         if let Some(activity) = activity_of(entry).filter(|_| query.activity && placement == Placement::Within) {
             if self.kinds_from.is_some() {
                 self.activity_digests.insert(index, blake3::hash(activity.as_bytes()));

@@ -56,6 +56,12 @@ impl BundleLog {
         Some(all)
     }
 
+    /// Returns the repair of time with which the log began, if it did.
+    pub(super) fn repair_before(&self) -> Option<v1::MisdatedStretch> {
+        let v1::entry_core::Body::Genesis(genesis) = &self.commands.first()?.body else { return None };
+        genesis.predecessor.as_ref()?.misdated
+    }
+
     /// Returns the log that the checkpoint of a page names.
     pub(super) fn of_page<'a>(logs: &'a [Self], page: &v1::LineagePage) -> Option<&'a Self> {
         let own = Checkpoint::parse_note(&page.checkpoint).ok()?;

@@ -83,7 +83,7 @@ impl AuditFile<'_> {
     /// The first pass checks every proof and signature.
     fn prove(&self, query: &v1::TenantQuery, scope: &v1::AuditScope, entries: &mut EntryVerifier<'_>) -> Result<RecordProof, PageError> {
         let newest = self.logs.last().ok_or(FormatError::Missing("checkpoint"))?;
-        let mut record = RecordVerifier::new(query);
+        let mut record = RecordVerifier::new(query).after_repairs(self.logs.iter().filter_map(BundleLog::repair_before).collect());
         for number in 0..self.members.pages {
             let (page, reported) = self.page(number)?;
             let log = BundleLog::of_page(self.logs, &page).unwrap_or(newest);
@@ -175,6 +175,7 @@ impl AuditFile<'_> {
         if audit.open_through().is_some() && end_s != 0 && cosigners.any(|cosigner| cosigner.unix_s >= end_s) {
             unproven.push("the evidence stops before the period ends, although its checkpoint was cosigned after that".to_owned());
         }
+        unproven.extend(self.misdated_edge(audit));
         let layout = audit.scope().layout;
         if layout != 0 && layout != AUDIT_LAYOUT {
             unproven.push(
@@ -193,6 +194,24 @@ impl AuditFile<'_> {
         let open = |unix_ns| fact("open", format!("the period had not ended; it is covered through {}", rfc3339::of_nanoseconds(unix_ns)));
         report.facts.extend(audit.open_through().map(open));
         report.facts.extend(unproven.into_iter().map(|reason| fact(UNPROVEN, reason)));
+    }
+
+    /// Says why an edge of the period rests on a wrong commit time, if the policy or the cosignatures show that.
+    fn misdated_edge(&self, audit: &Audit) -> Option<String> {
+        let (query, proof) = (audit.scope().query.as_ref()?, audit.proof());
+        for checkpoint in self.logs.iter().map(|log| &log.checkpoint) {
+            let shown = proof.misdated_in(checkpoint.log());
+            if query.clone().widened(checkpoint.misdated()) != query.clone().widened(shown) {
+                return Some(format!(
+                    "log {} has misdated entries that may belong here, and the file lacks their repair",
+                    checkpoint.log()
+                ));
+            }
+        }
+
+        let next_unix_ns = proof.next_unix_ns.filter(|_| query.to_unix_ns != 0)?;
+        let is_misdated = self.logs.last()?.checkpoint.predates(next_unix_ns);
+        is_misdated.then(|| "the entry that ends the period is dated after its own checkpoint, so the ledger's time is wrong".to_owned())
     }
 
     /// Says what the sample was drawn from, and whether the reader's checkpoint fixed that.

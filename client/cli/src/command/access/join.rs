@@ -54,11 +54,11 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             let wants = RequestedIdentity::Person { roles, tenant, signs: Vec::new(), subject, serves_at: None };
             create_request(&name, wants, place, &identity::directory())
         }
-        JoinCommand::Node { name, host, peer_port, client_port, tiles_listen, place } => {
+        JoinCommand::Node { name, host, aliases, peer_port, client_port, tiles_listen, place } => {
             let machine = || fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned());
             let host = host.map_or_else(machine, Ok)?;
             let name = name.map_or_else(machine, Ok)?;
-            create_request(&name, RequestedIdentity::Node { host, peer_port, client_port, tiles_listen }, place, Path::new(NODE))
+            create_request(&name, RequestedIdentity::Node { host, aliases, peer_port, client_port, tiles_listen }, place, Path::new(NODE))
         }
         JoinCommand::LogServer { name, host, place } => {
             let (roles, tenant) = (vec![Role::Auditor], EVERY_TENANT.to_owned());

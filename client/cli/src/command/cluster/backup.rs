@@ -8,14 +8,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
-use proofline_client::{Backup, BackupReport, CallError, Link, PayloadBackupReport};
+use proofline_client::{Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport};
 use proofline_proto::v1;
 use proofline_views::{
     Connection,
     connection::CheckedCheckpoint,
-    report::evidence::{BackupResult, BackupVerification, PayloadBackupResult},
+    report::evidence::{BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification},
 };
 use rustix::fs::Mode;
 
@@ -33,6 +33,7 @@ const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 #[command(
+    group = ArgGroup::new("uses_keys").args(["payloads", "check"]),
     after_help = "Examples:\n  proofline cluster backup /srv/backup --purpose nightly\n  proofline cluster backup /srv/backup --purpose nightly --payloads --keys /etc/proofline/backup-keys\n  proofline cluster backup /srv/backup --check\n\n\
                         docs/operating/back-up.md says how to restore it."
 )]
@@ -48,8 +49,8 @@ pub(crate) struct BackupArguments {
     /// Back up payloads too, encrypted. Each run destroys the keys of those that were erased or have expired
     #[arg(long, requires = "keys")]
     payloads: bool,
-    /// Directory for the keys of the payloads, outside the backup. Keep no old copy of it
-    #[arg(long, value_name = "DIR", requires = "payloads")]
+    /// Directory for the keys of the payloads, outside the backup. Keep no old copy of it. With --check, each payload is decrypted
+    #[arg(long, value_name = "DIR", requires = "uses_keys")]
     keys: Option<PathBuf>,
     /// Verify every file of the backup offline, and change nothing
     #[arg(long, conflicts_with_all = ["purpose", "reread", "payloads"])]
@@ -119,9 +120,15 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ("checked", format!("{files} files exist with the right size; reread {reread} of {old}; wrote {}", HumanBytes(written_bytes))),
         ("repaired", named(&repaired)),
     ];
-    rows.extend(
-        payloads.iter().map(|it| ("payloads", format!("{} added, {} destroyed, {} not uploaded yet", it.added, it.destroyed, it.waiting))),
-    );
+    rows.extend(payloads.iter().map(|it| {
+        (
+            "payloads",
+            format!(
+                "{} added, {} destroyed, {} not uploaded yet; {} files repaired",
+                it.added, it.destroyed, it.waiting, it.repaired_files
+            ),
+        )
+    }));
     rows.push(("not in it", format!("{}private keys, certificates, the trust policy", if payloads.is_some() { "" } else { "payloads, " })));
     let result = BackupResult {
         directory,
@@ -165,8 +172,14 @@ async fn update_payloads(backup: &Backup, keys: &Path, purpose: &str, connection
     let purpose = if purpose.is_empty() { "backup" } else { purpose };
     let report = backup.update_payloads(&connection.client, keys, purpose, || counter.inc(1)).await;
     counter.finish_and_clear();
-    let PayloadBackupReport { added, destroyed, waiting, unavailable, .. } = report?;
-    Ok(PayloadBackupResult { added: added.into(), destroyed: destroyed.into(), waiting: waiting.into(), unavailable: unavailable.into() })
+    let PayloadBackupReport { added, destroyed, waiting, unavailable, repaired_files, .. } = report?;
+    Ok(PayloadBackupResult {
+        added: added.into(),
+        destroyed: destroyed.into(),
+        waiting: waiting.into(),
+        unavailable: unavailable.into(),
+        repaired_files: repaired_files.into(),
+    })
 }
 
 /// Tells the nodes the time of this backup. Earlier releases do not keep it.
@@ -186,14 +199,28 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     let has_policy = arguments.policy.is_some() || global.profile.is_some() || identity::profile().is_some();
     let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), global)).transpose()?;
     let bar = progress::bar(0, "entries");
-    let found = Backup::at(&arguments.directory).check(policy.as_ref(), advancing(&bar));
+    let backup = Backup::at(&arguments.directory);
+    let found = backup.check(policy.as_ref(), advancing(&bar));
     bar.finish_and_clear();
-    let found = found?;
+    let mut found = found?;
 
-    let repair = format!("repair it with `proofline cluster backup {directory} --reread all`");
+    // The entries say which payloads there should be.
+    let has_entries = found.damaged.is_empty() && found.missing.is_empty();
+    let mut payloads = if has_entries { backup.check_payloads(arguments.keys.as_deref())? } else { None };
+    if let Some(payloads) = &mut payloads {
+        found.damaged.append(&mut payloads.damaged);
+        found.missing.append(&mut payloads.missing);
+    }
+    ensure!(
+        arguments.keys.is_none() || payloads.is_some() || !has_entries,
+        "{directory} has no payloads with an inventory: run `proofline cluster backup --payloads` first"
+    );
+
+    let with_payloads = if backup.has_payloads() { " --payloads --keys DIR" } else { "" };
+    let repair = format!("repair it with `proofline cluster backup {directory} --reread all{with_payloads}`");
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
-    } else if !found.missing.is_empty() {
+    } else if !found.missing.is_empty() || payloads.as_ref().is_some_and(|payloads| payloads.lacking > 0) {
         (format!("INCOMPLETE: {repair}"), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
         return Err(error)
@@ -208,6 +235,7 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         ("backup", directory.clone()),
         ("verdict", verdict.clone()),
         ("intact logs", format!("{logs}, with {entries} entries in {} files", found.files)),
+        ("payloads", describe_payloads(&backup, payloads.as_ref())),
         ("damaged", named(&found.damaged)),
         ("missing", named(&found.missing)),
     ];
@@ -221,8 +249,18 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         files: found.files.into(),
         damaged: found.damaged,
         missing: found.missing,
+        payloads: payloads.map(|found| PayloadVerification { readable: found.readable.map(Into::into), lacking: found.lacking.into() }),
     };
     Ok(CommandOutput::new(facts(rows), result).with_exit(exit))
+}
+
+fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> String {
+    match found {
+        None if backup.has_payloads() => "NOT CHECKED: they have no inventory yet, or the entries are damaged".to_owned(),
+        None => "none".to_owned(),
+        Some(PayloadBackupCheck { readable: Some(readable), lacking, .. }) => format!("{readable} decrypted, {lacking} lacking"),
+        Some(PayloadBackupCheck { lacking, .. }) => format!("{lacking} lacking; their keys are NOT CHECKED: give --keys DIR"),
+    }
 }
 
 fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {

@@ -1,13 +1,13 @@
 //! `proofline cluster logs`
 
-mod end;
+pub(super) mod end;
 mod recovery;
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
-use proofline_views::{self as views, Connection, cluster::logs::LogSummary};
+use proofline_views::{self as views, Connection, Proto, cluster::logs::LogSummary, describe::time};
 
 use crate::{
     arguments::{SignerFile, SigningArguments, signer},
@@ -75,13 +75,13 @@ pub(super) async fn run(command: LogsCommand, connect: impl FnOnce() -> Result<C
     match command {
         LogsCommand::List => list(&connect()?).await,
         LogsCommand::Prepare { log_key } => end::readiness(&end::prepare(log_key, &connect()?).await?),
-        LogsCommand::End { reason, log_key, signing } => end::end(reason, log_key, &signing, &connect()?).await,
+        LogsCommand::End { reason, log_key, signing } => end::end(reason, None, log_key, &signing, &connect()?).await,
         LogsCommand::Sign { file, signers, yes } => recovery::sign(&file, &signers, yes, connect),
         LogsCommand::Confirm { reason, yes, signing } => recovery::confirm(reason, yes, &signing, &connect()?).await,
     }
 }
 
-fn log_key(text: &str) -> Result<[u8; 32], &'static str> {
+pub(super) fn log_key(text: &str) -> Result<[u8; 32], &'static str> {
     hex::FromHex::from_hex(text).map_err(|_| "expected the 64 hex digits that `proofline cluster logs prepare` printed")
 }
 
@@ -98,6 +98,9 @@ fn log_facts(log: &LogSummary) -> String {
         rows.push(("ended", format!("{how}, with {} entries: {}", end.entries, end.reason)));
         rows.push(("signed by", end.signed_by.join(", ")));
         rows.extend(end.loss.as_ref().map(|loss| ("lost", lost_entries(loss))));
+        rows.extend(end.misdated.as_ref().map(|Proto(stretch)| {
+            ("misdated", format!("entries written between {} and {}", time(stretch.after_unix_ns), time(stretch.until_unix_ns)))
+        }));
     }
     rows.push(("served by", if log.served_by.is_empty() { "NOBODY in this profile".to_owned() } else { log.served_by.join(" ") }));
     facts(rows)

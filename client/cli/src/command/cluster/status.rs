@@ -39,6 +39,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     text.push('\n');
     let headings = ["NODE", "ROLE", "CLIENTS", "ENTRIES", "CHECKPOINT", "RAFT LOG", "CLOCK", "VERSION", "ERROR"];
     text.push_str(&table(headings, status.nodes.iter().map(views::cluster::row)));
+    text.extend(views::cluster::node_problems(&status.nodes).iter().map(|line| format!("\n{line}\n")));
     text.extend(views::cluster::unreached(&status.nodes).map(|line| format!("\n{line}\n")));
     if !report.ending.is_empty() {
         text.push('\n');
@@ -57,7 +58,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     }
     let exit = match report.health {
         ClusterHealth::Healthy if !report.unconfirmed => Exit::Done,
-        ClusterHealth::Healthy | ClusterHealth::Degraded(_) => Exit::Degraded,
+        ClusterHealth::Healthy | ClusterHealth::Degraded(_) | ClusterHealth::Unhealthy(_) => Exit::Degraded,
         ClusterHealth::NoLeader | ClusterHealth::NoQuorum(_) => Exit::Unreachable,
         ClusterHealth::Diverged(_) => Exit::ProvenWrong,
     };

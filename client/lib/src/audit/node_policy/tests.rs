@@ -184,7 +184,7 @@ fn successor(entries: &[Vec<u8>], signers: &[(&str, u8)], later: &[Body]) -> v1:
     let (last, origin) = (checkpoint(entries), logs::successor(ORIGIN, &public(50)));
     let (size, root, later_commands) = (last.size.0, last.root.as_bytes().to_vec(), later.iter().cloned().map(signed).collect());
     let loss = v1::Loss { size, root: root.clone(), map_root: vec![0; 32], nodes: vec![node(3)], later_commands, ..Default::default() };
-    let end = v1::EndLog { successor_origin: origin.clone(), log_public_key: public(50), reason: String::new(), loss: Some(loss.into()) };
+    let end = v1::EndLog { successor_origin: origin.clone(), log_public_key: public(50), loss: Some(loss.into()), ..Default::default() };
     let (order, checkpoint) = (Some(signed(command(Action::EndLog(end), signers))), note(entries, &[]));
     let before = v1::Predecessor { origin: ORIGIN.into(), log_public_key: public(1), size, root, checkpoint, order, ..Default::default() };
     v1::Genesis { origin, log_public_key: public(50), nodes: vec![node(3)], predecessor: Some(before.into()), ..genesis() }

@@ -3,6 +3,7 @@
 //! Content is matched to its entry by the digest of its commitment: the collector passes every receipt to [`ContentQueue::claim`], also the
 //! receipts that it recovers after a crash. No I/O happens under the queue's lock.
 
+mod batch_size;
 mod state;
 mod uploader;
 
@@ -66,6 +67,8 @@ pub struct ContentStats {
     pub delivered: u64,
     /// Payloads that were dropped, by reason.
     pub dropped: std::collections::BTreeMap<DropReason, u64>,
+    /// Of those, the ones that the disk damaged.
+    pub damaged: u64,
     /// Payloads that the ledger refused for good, as it does after an erasure.
     pub refused: u64,
     /// Why the last upload failed, if it did.
@@ -133,6 +136,9 @@ impl ContentQueue {
             Ok(record) => state.restore(id, QueuedPayload::new(record.caller, record.digest, record.content.len(), index)),
             Err(_) => unreadable.push(id),
         })?;
+        for _ in 0..store.damaged_records() {
+            state.count_dropped(DropReason::DiskError);
+        }
         for id in unreadable {
             state.count_dropped(DropReason::DiskError);
             store.remove(id);
@@ -210,7 +216,7 @@ impl ContentQueue {
     /// Returns what the queue holds, and its counters.
     #[must_use]
     pub fn stats(&self) -> ContentStats {
-        self.shared.state().stats()
+        ContentStats { damaged: self.shared.store.damaged_records(), ..self.shared.state().stats() }
     }
 
     /// Returns the current end of the queue.

@@ -4,13 +4,13 @@
 //! header, and removing the record overwrites that key in place. Records are appended to segment files, and a segment is deleted with its
 //! last record. Copies that the file system or the disk keep of overwritten blocks are out of reach.
 //!
-//! ```text
-//! record = length (4 bytes) | id (8) | tag (8) | key (32) | ciphertext (length)
-//! ```
+//! Damage costs the record that it touches, and is counted.
 //!
 //! One thread does all I/O, so no caller waits for the disk unless it asks to. A write survives a crash of the process once that thread has
 //! made it, and a crash of the system about a second later, or after [`SealedStore::sync`].
 
+mod legacy;
+mod record;
 mod segments;
 
 use std::{
@@ -103,6 +103,7 @@ pub struct SealedStore {
 struct DiskStatus {
     unwritten_bytes: AtomicU64,
     free_bytes: AtomicU64,
+    damaged: AtomicU64,
     /// A write has failed since the last tick.
     is_failing: AtomicBool,
 }
@@ -116,13 +117,18 @@ enum Command {
 }
 
 impl SealedStore {
-    /// Opens or creates a store, and passes each of its records with its tag to `found`. A record that a crash left incomplete is skipped.
+    /// Opens or creates a store, and passes each of its records with its tag to `found`. A record that is damaged, or that a crash left
+    /// incomplete, is skipped and counted.
     ///
     /// # Errors
     /// Any I/O error; [`io::ErrorKind::WouldBlock`] if another process has the directory.
     pub fn open(directory: &Path, found: impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<Self> {
         let (segments, next_id) = Segments::open(directory, found)?;
-        let status = Arc::new(DiskStatus { free_bytes: AtomicU64::new(segments.free_bytes()?), ..DiskStatus::default() });
+        let status = Arc::new(DiskStatus {
+            free_bytes: AtomicU64::new(segments.free_bytes()?),
+            damaged: AtomicU64::new(segments.damaged()),
+            ..DiskStatus::default()
+        });
         let (commands, received) = mpsc::channel();
         let shared = Arc::clone(&status);
         let thread = std::thread::Builder::new().name("sealed-store".to_owned()).spawn(move || run(segments, &received, &shared))?;
@@ -175,6 +181,12 @@ impl SealedStore {
         self.status.unwritten_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns how many damaged records were found since the store was opened, or on opening it.
+    #[must_use]
+    pub fn damaged_records(&self) -> u64 {
+        self.status.damaged.load(Ordering::Relaxed)
+    }
+
     /// Returns how much more the disk takes: nothing while writes fail.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
@@ -217,8 +229,12 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
             }
             Ok(Command::Tag(id, tag)) => note(segments.tag(id, tag)),
             Ok(Command::Remove(id)) => note(segments.remove(id)),
-            // The caller may have stopped waiting.
-            Ok(Command::Read(ids, reply)) => drop(reply.send(ids.into_iter().map(|id| segments.read(id)).collect())),
+            Ok(Command::Read(ids, reply)) => {
+                let records = ids.into_iter().map(|id| segments.read(id)).collect();
+                status.damaged.store(segments.damaged(), Ordering::Relaxed);
+                // The caller may have stopped waiting.
+                drop(reply.send(records));
+            }
             Ok(Command::Sync(expected, reply)) => drop(reply.send(segments.check_written(&expected).and_then(|()| segments.sync()))),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return note(segments.close()),

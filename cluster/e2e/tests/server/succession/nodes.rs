@@ -77,7 +77,7 @@ async fn a_log_ends_only_when_its_witness_knows_the_new_key() {
     let v1::PrepareSuccessorResponse { successor_origin, log_public_key, .. } = prepared;
     let log = VerifierKey::new(KeyName::parse(&successor_origin).unwrap(), SignatureType::Ed25519, &log_public_key).unwrap();
     let end = format!("log end --log-key {} --reason due {REGISTRARS}", hex::encode(&log_public_key));
-    let order = Action::EndLog(v1::EndLog { successor_origin, log_public_key, reason: "due".to_owned(), loss: None });
+    let order = Action::EndLog(v1::EndLog { successor_origin, log_public_key, reason: "due".to_owned(), ..Default::default() });
     let request = v1::SubmitCommandRequest { command: Some(world.signed(&["alice", "bob"], order)) };
     let mut control = v1::control_client::ControlClient::new(channel(world.plan(), world.node(0), None));
     let refusal = control.submit_command(request).await.unwrap_err();

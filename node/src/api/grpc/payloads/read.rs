@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::{StreamExt as _, stream, stream::FuturesUnordered};
-use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus, entry::asks_for_approval, limits::ACCESS_QUESTION_BYTES_MAX};
+use proofline_ledger::{CommittedPayload, EntryIndex, entry::asks_for_approval, limits::ACCESS_QUESTION_BYTES_MAX};
 use proofline_proto::{
     Reason,
     content::{DroppedPayload, PAYLOAD_BATCH_MAX, PAYLOAD_READ_MAX, batch_len, content_bytes},
@@ -26,7 +26,7 @@ use crate::{
         },
     },
     context::NodeContext,
-    payloads::{DecryptedPayload, KeyCache, VaultError, VerifiedPayload, encode_status, fetch_entry, fetch_from},
+    payloads::{DecryptedPayload, KeyCache, Vault, VaultError, VerifiedPayload, encode_status, fetch_entry, fetch_from},
     storage::state::StateDb,
 };
 
@@ -158,7 +158,7 @@ impl NodeContext {
         let local = self.read_vault(move |vault, store| {
             let mut keys = KeyCache::default();
             let look_up = |payload: CommittedPayload| {
-                let lookup = match (withheld(&store.view(), &payload)?, vault.get_with(&mut keys, &payload)) {
+                let lookup = match (withheld(vault, &store.view(), &payload)?, vault.get_with(&mut keys, &payload)) {
                     (Some(status), _) => Lookup::Done(Err(status)),
                     (None, Ok(Some(plain))) => Lookup::Done(Ok(plain)),
                     (None, Ok(None)) if payload.is_abandoned() => Lookup::Done(Err(not_uploaded(&payload))),
@@ -176,10 +176,10 @@ impl NodeContext {
         if has_waited {
             self.fetch_missing(missing, silent).await?;
         }
-        self.read_vault(move |_, store| {
+        self.read_vault(move |vault, store| {
             let result = |(payload, lookup): (CommittedPayload, Lookup)| {
                 // An erasure may have come meanwhile.
-                let late = if has_waited { withheld(&store.view(), &payload)? } else { None };
+                let late = if has_waited { withheld(vault, &store.view(), &payload)? } else { None };
                 Ok(match (late, lookup) {
                     (None, Lookup::Done(result)) => result,
                     (None, Lookup::Missing { failure: Some(failure), .. }) => {
@@ -265,9 +265,9 @@ impl BatchRead {
         }
         if self.status_only && !self.found.is_empty() {
             let found = std::mem::take(&mut self.found);
-            let statuses = self.node.read_vault(move |_, store| {
+            let statuses = self.node.read_vault(move |vault, store| {
                 let status = |found: Result<CommittedPayload, Status>| match found {
-                    Ok(payload) => withheld(&store.view(), &payload),
+                    Ok(payload) => withheld(vault, &store.view(), &payload),
                     Err(status) => Ok(Some(status)),
                 };
                 found.into_iter().map(status).collect::<Result<Vec<_>, _>>()
@@ -344,11 +344,11 @@ pub(super) fn is_tenant(tenant: &str) -> bool {
 }
 
 /// Returns why a payload must not be given out, even if its row has not been deleted yet.
-fn withheld(state: &StateDb, payload: &CommittedPayload) -> Result<Option<Status>, VaultError> {
+fn withheld(vault: &Vault, state: &StateDb, payload: &CommittedPayload) -> Result<Option<Status>, VaultError> {
     if let Some(erasure) = payload.erased_by(state)? {
         return Ok(Some(erased(erasure.index.0)));
     }
-    Ok((!payload.is_abandoned() && payload.standing(state)? == RetentionStatus::Past).then(|| expired(payload.index)))
+    Ok((!payload.is_abandoned() && vault.is_expired(state, payload)?).then(|| expired(payload.index)))
 }
 
 /// Clients before release 0.3.0 know no other reason for a dropped payload.

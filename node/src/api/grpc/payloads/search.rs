@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use futures::stream;
-use proofline_ledger::{CommittedPayload, EntryIndex, Refusal, RetentionStatus, first_at, listing};
+use proofline_ledger::{CommittedPayload, EntryIndex, Refusal, first_at, listing};
 use proofline_proto::{
     Reason,
     content::{self, ContentKind, DroppedPayload},
@@ -166,7 +166,7 @@ impl Search {
         let count = match &plain {
             None if DroppedPayload::of(&payload.commitment).is_some() && payload.erased_by(state)?.is_none() => &mut counts.dropped,
             _ if payload.erased_by(state)?.is_some() => &mut counts.erased,
-            _ if payload.standing(state)? == RetentionStatus::Past => &mut counts.expired,
+            _ if vault.is_expired(state, payload)? => &mut counts.expired,
             None => &mut counts.missing,
             Some(plain) => {
                 counts.cut += u64::from(content::cut_from(&plain.content).is_some());

@@ -1,6 +1,6 @@
 //! Admission to a running ledger: each request becomes commands that registrars sign.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
@@ -58,7 +58,7 @@ pub(super) async fn admit(
             }
         }
         actions.iter().try_for_each(|action| registry.check_action(action)).with_context(|| it.path.display().to_string())?;
-        let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
+        let signed = sign(&it.request, actions, &signatories, logs.newest_origin(), connection.ledger_time().await)?;
         signed.iter().try_for_each(|(command, _)| registry.check_signers(command))?;
         commands.push(signed);
     }
@@ -131,14 +131,19 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
 
 /// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
 /// needs.
-fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
-    let now = clock::now_unix_ns();
+fn sign(
+    request: &JoinRequest,
+    actions: Vec<Action>,
+    by: &[Signatory],
+    origin: &str,
+    now: SystemTime,
+) -> Result<Vec<(v1::SignedCommand, usize)>> {
     let earlier: Vec<v1::SignedCommand> =
         request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
     let sign = |action: Action| {
         let needed = command_authority(&action).1;
         let bytes = v1::Command { action: Some(action.clone()) }.encode_to_vec();
-        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > now && it.origin == origin);
+        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > clock::to_unix_ns(now) && it.origin == origin);
         let command = match known {
             Some(known) => {
                 let mut command = known.clone();
@@ -147,7 +152,7 @@ fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &
                 }
                 command
             }
-            None => sign_command(origin, action, clock::now() + COMMAND_LIFETIME, by)?,
+            None => sign_command(origin, action, now + COMMAND_LIFETIME, by)?,
         };
         Ok((command, needed))
     };

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_joining::{Fingerprint, Role, SigningRole};
+use proofline_joining::{Fingerprint, Role, SigningRole, parse_host};
 
 use crate::arguments::VantageName;
 
@@ -27,7 +27,8 @@ pub(crate) enum JoinCommand {
         /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
         signs: Vec<SigningRoleName>,
-        /// Your subject at the identity provider, as in events, or with --tenant your e-mail address: without it you cannot approve actions of agents
+        /// Your subject at the identity provider, as in events, or with --tenant your e-mail address: without it you cannot approve actions
+        /// of agents
         #[arg(long, default_value = "", hide_default_value = true)]
         subject: String,
         #[command(flatten)]
@@ -71,8 +72,11 @@ pub(crate) enum JoinCommand {
         #[arg(env = "PROOFLINE_NODE")]
         name: Option<String>,
         /// Host name or address at which the other nodes reach it [default: the machine's name]
-        #[arg(long, env = "PROOFLINE_HOST")]
+        #[arg(long, env = "PROOFLINE_HOST", value_parser = parse_host)]
         host: Option<String>,
+        /// Another name or address under which clients reach it, such as a load balancer's; repeatable
+        #[arg(long = "alias", value_name = "HOST", value_parser = parse_host)]
+        aliases: Vec<String>,
         /// Port for the other nodes
         #[arg(long, default_value_t = 7400)]
         peer_port: u16,

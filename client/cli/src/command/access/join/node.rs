@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     os::unix::{
         fs::{MetadataExt as _, lchown},
         process::CommandExt as _,
@@ -62,7 +63,7 @@ pub(super) enum NodeStep {
 
 pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Result<CommandOutput> {
     let place = answer.place.as_ref().context("the answer has no entry for this node")?;
-    let RequestedIdentity::Node { peer_port, client_port, tiles_listen, .. } = &answer.wants else {
+    let RequestedIdentity::Node { host, peer_port, client_port, tiles_listen, .. } = &answer.wants else {
         anyhow::bail!("the answer is not for a node");
     };
     let peer = answer.certificates.peer.as_ref().zip(answer.certificates.peers_root.as_ref());
@@ -83,14 +84,15 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     let is_packaged = keys.directory == Path::new(super::NODE);
     let placed = |name: &str| if is_packaged { file(name).display().to_string() } else { name.to_owned() };
     let name = |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
+    let any_address = any_address(host);
     let configuration = NodeConfig {
         node_id: place.node_id,
         data_dir: placed("data"),
         genesis: placed("genesis.bin"),
         log_key: name(keys.log()),
         node_key: name(keys.signing()),
-        peer_listen: format!("0.0.0.0:{peer_port}"),
-        client_listen: format!("0.0.0.0:{client_port}"),
+        peer_listen: SocketAddr::new(any_address, *peer_port).to_string(),
+        client_listen: SocketAddr::new(any_address, *client_port).to_string(),
         tiles_listen,
         peer_tls: TlsConfig { certificate: placed(&peer_tls), key: name(keys.peer_tls()), roots: placed("peers-root.pem") },
         client_tls: TlsConfig { certificate: placed(&tls), key: name(keys.tls()), roots: placed("clients-root.pem") },
@@ -116,6 +118,17 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     let text =
         format!("{}{said}\nnext: {run}\n", facts([("ledger", answer.origin.clone()), ("configuration", path.display().to_string())]));
     Ok(CommandOutput::new(text, JoinReport::Node { origin: answer.origin.clone(), configuration: path.display().to_string() }))
+}
+
+/// Returns the address that listens wherever `host` leads. A name may lead to either family, now or later.
+fn any_address(host: &str) -> IpAddr {
+    // An IPv6 socket takes IPv4 too if it occupies the same port there.
+    let is_dual_stack = || {
+        let socket = TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).ok()?;
+        Some(TcpListener::bind((Ipv4Addr::UNSPECIFIED, socket.local_addr().ok()?.port())).is_err())
+    };
+    let has_ipv6 = host.parse::<IpAddr>().map_or_else(|_| is_dual_stack() == Some(true), |address| address.is_ipv6());
+    if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
 }
 
 /// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node fetches the right one from a member at

@@ -74,8 +74,9 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
     Ok(CommandOutput::new(text, report).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
 }
 
-pub(super) async fn end(
+pub(in crate::command::cluster) async fn end(
     reason: String,
+    time_repair: Option<v1::TimeRepair>,
     key: Option<[u8; 32]>,
     signing: &SigningArguments,
     connection: &Connection,
@@ -93,7 +94,7 @@ pub(super) async fn end(
         return Ok(readiness(&prepared)?.with_error(anyhow!("the log was not ended: its successor is not ready")));
     }
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
-    let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
+    let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None, time_repair };
     let answer = submit_for(known.newest_origin(), Action::EndLog(order.clone()), &by, signing, connection).await?;
     Ok(if signing.sign_to.is_some() { answer.into() } else { await_successor(&order, answer, connection).await })
 }

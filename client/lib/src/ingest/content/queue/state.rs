@@ -7,7 +7,7 @@ use proofline_proto::{clock, content::DropReason, v1};
 use super::{ContentLimits, ContentStats};
 use crate::ingest::{
     content::{policy::PAYLOAD_BYTES_MAX, sealed_store::RecordId, shares::Shares},
-    payload::{PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX},
+    payload::PAYLOAD_BATCH_MAX,
 };
 
 /// A smaller payload counts as this large, which bounds their number and so the memory.
@@ -158,12 +158,12 @@ impl QueueState {
     }
 
     /// Returns the oldest scheduled payloads with their entries, as many as one request takes, and whether more are scheduled.
-    pub(super) fn next_batch(&self, priority: Priority) -> (Vec<(RecordId, u64)>, bool) {
+    pub(super) fn next_batch(&self, priority: Priority, bytes_max: u64) -> (Vec<(RecordId, u64)>, bool) {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for (_, id) in self.scheduled.range((priority, RecordId(0))..=(priority, RecordId(u64::MAX))) {
             let Some(QueuedPayload { index: Some(index), bytes: size, .. }) = self.payloads.get(id) else { continue };
             bytes += size;
-            if batch.len() == PAYLOAD_BATCH_MAX || (bytes > PAYLOAD_BATCH_BYTES_MAX as u64 && !batch.is_empty()) {
+            if batch.len() == PAYLOAD_BATCH_MAX || (bytes > bytes_max && !batch.is_empty()) {
                 return (batch, true);
             }
             batch.push((*id, *index));

@@ -24,7 +24,7 @@ fn receipt(first_index: u64, rejection: i32) -> v1::AppendResponse {
 }
 
 fn scheduled(queue: &ContentQueue, priority: Priority) -> Vec<u64> {
-    queue.shared.state().next_batch(priority).0.into_iter().map(|(_, index)| index).collect()
+    queue.shared.state().next_batch(priority, u64::MAX).0.into_iter().map(|(_, index)| index).collect()
 }
 
 #[tokio::test]

@@ -1,11 +1,17 @@
 //! The background tasks of a content queue.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use proofline_proto::{backoff::Backoff, content::DropReason, v1};
+use proofline_proto::{Reason, backoff::Backoff, content::DropReason, v1};
 use prost::Message as _;
 
-use super::{ContentRecord, Priority, SharedQueue};
+use super::{
+    ContentRecord, Priority, SharedQueue,
+    batch_size::{BatchSize, retry_policy},
+};
 use crate::{
     connection::client::Link,
     ingest::{content::sealed_store::RecordId, payload::PayloadUpload},
@@ -18,9 +24,9 @@ const QUOTA_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Uploads the payloads of one priority, and never returns.
 pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
-    let mut backoff = BACKOFF;
+    let (mut backoff, mut size) = (BACKOFF, BatchSize::default());
     loop {
-        let (batch, has_more) = queue.state().next_batch(priority);
+        let (batch, has_more) = queue.state().next_batch(priority, size.bytes());
         if batch.is_empty() {
             queue.ready(priority).notified().await;
             continue;
@@ -28,11 +34,11 @@ pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
         let batch = if priority == Priority::Normal && !has_more {
             // A timeout is the usual case.
             drop(tokio::time::timeout(LINGER, queue.flush.notified()).await);
-            queue.state().next_batch(priority).0
+            queue.state().next_batch(priority, size.bytes()).0
         } else {
             batch
         };
-        let error = upload_batch(&queue, batch).await.err();
+        let error = upload_batch(&queue, batch, &mut size).await.err();
         let previous = std::mem::replace(&mut queue.state().counters().error, error.clone());
         match error {
             Some(error) => {
@@ -47,7 +53,7 @@ pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
 }
 
 /// Returns an error if any payload stays in the queue.
-async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>) -> Result<(), String> {
+async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>, size: &mut BatchSize) -> Result<(), String> {
     let records = queue.store.read(batch.iter().map(|(id, _)| *id).collect()).await;
     let (mut sent, mut uploads) = (Vec::new(), Vec::new());
     for ((id, index), record) in batch.into_iter().zip(records) {
@@ -67,12 +73,18 @@ async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>) -> Resul
     if uploads.is_empty() {
         return Ok(());
     }
-    let results = queue.client.put_payloads(&queue.collector_id, uploads).await.map_err(|error| error.to_string())?;
+
+    let (bytes, began) = (uploads.iter().map(|upload| upload.content.len() as u64).sum(), Instant::now());
+    let results = queue.client.with_retry(retry_policy(queue.client.retry(), bytes)).put_payloads(&queue.collector_id, uploads).await;
+    size.observe(bytes, began.elapsed());
+
+    let results = results.map_err(|error| error.to_string())?;
     let (mut state, mut outcome) = (queue.state(), Ok(()));
     for ((id, index), result) in sent.into_iter().zip(results) {
         match result {
             Ok(()) => state.counters().delivered += 1,
-            Err(error) if error.is_retryable() => {
+            // Disks fill together, and are freed again. Meanwhile the content waits for as long as the queue has room.
+            Err(error) if error.is_retryable() || error.refusal().is_some_and(|refusal| refusal.reason == Reason::PayloadStoreFull) => {
                 outcome = Err(error.to_string());
                 continue;
             }

@@ -9,16 +9,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{RecordId, SealingKey};
+use zeroize::Zeroizing;
+
+use super::{
+    RecordId, legacy,
+    record::{self, DESTROYED_KEY, KEY_OFFSET, Record, TAG_OFFSET},
+};
 use crate::files::lock::FileLock;
 
-const EXTENSION: &str = "segment";
+const SUFFIX: &str = ".v2.segment";
+const LEGACY_SUFFIX: &str = ".segment";
 const SEGMENT_BYTES: u64 = 4 << 20;
-const TAG_OFFSET: u64 = 12;
-const KEY_OFFSET: u64 = 20;
-const HEADER_BYTES: usize = 52;
-const NO_TAG: u64 = u64::MAX;
-const DESTROYED_KEY: [u8; 32] = [0; 32];
 /// Records leave this much of the disk free for the journals, or a quarter of a small disk.
 const DISK_RESERVE_BYTES: u64 = 64 << 20;
 /// An overwritten key is on disk within this time.
@@ -35,6 +36,9 @@ pub(super) struct Segments {
     unsynced: BTreeSet<RecordId>,
     /// Records whose removal failed.
     to_remove: Vec<RecordId>,
+    /// Records that were damaged on opening, and those that a read found so.
+    damaged_on_opening: u64,
+    unreadable: BTreeSet<RecordId>,
     has_new_files: bool,
     synced: Instant,
     _lock: FileLock,
@@ -51,16 +55,7 @@ struct Segment {
 struct Location {
     segment: u64,
     offset: u64,
-}
-
-/// A record as it is read from a segment.
-struct StoredRecord {
-    id: RecordId,
-    tag: Option<u64>,
-    /// `None` if it was removed, or is damaged.
-    plaintext: Option<Vec<u8>>,
-    has_key: bool,
-    end: u64,
+    bytes: usize,
 }
 
 impl Segments {
@@ -68,11 +63,7 @@ impl Segments {
     pub(super) fn open(directory: &Path, mut found: impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<(Self, RecordId)> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let lock = FileLock::try_acquire(&directory.join("lock"))?;
-        let mut numbers = BTreeSet::new();
-        for entry in fs::read_dir(directory)? {
-            let name = entry?.file_name();
-            numbers.extend(name.to_str().and_then(|name| name.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse::<u64>().ok()));
-        }
+        let numbers = list(directory, SUFFIX)?;
         let mut store = Self {
             directory: directory.to_owned(),
             segments: BTreeMap::new(),
@@ -81,36 +72,84 @@ impl Segments {
             fresh: BTreeSet::new(),
             unsynced: BTreeSet::new(),
             to_remove: Vec::new(),
+            damaged_on_opening: 0,
+            unreadable: BTreeSet::new(),
             has_new_files: false,
             synced: Instant::now(),
             _lock: lock,
         };
+
         for number in numbers {
-            let file = File::options().read(true).write(true).open(store.path(number))?;
-            let mut segment = Segment { length: file.metadata()?.len(), file, records: 0, is_dirty: true };
-            let mut offset = 0;
-            while let Some(record) = segment.read(offset)? {
-                if let Some(plaintext) = record.plaintext {
-                    found(record.id, record.tag, plaintext);
-                    store.records.insert(record.id, Location { segment: number, offset });
-                    segment.records += 1;
-                } else if record.has_key {
-                    tracing::warn!(path = %store.path(number).display(), offset, "a record is damaged, and its content is lost");
-                    segment.file.write_all_at(&DESTROYED_KEY, offset + KEY_OFFSET)?;
-                }
-                offset = record.end;
-            }
-            // What a crash tore cannot be read, but may still hold a key.
-            let torn = usize::try_from(segment.length - offset).map_err(io::Error::other)?;
-            segment.file.write_all_at(&vec![0; torn], offset)?;
-            store.segments.insert(number, segment);
-            store.delete_if_unused(number)?;
+            store.load(number, &mut found)?;
         }
+        for number in list(directory, LEGACY_SUFFIX)? {
+            store.migrate(&directory.join(format!("{number}{LEGACY_SUFFIX}")), &mut found)?;
+        }
+
         let next_id = RecordId(store.records.last_key_value().map_or(1, |(id, _)| id.0 + 1));
         Ok((store, next_id))
     }
 
-    pub(super) fn put(&mut self, id: RecordId, tag: Option<u64>, mut record: Vec<u8>) -> io::Result<()> {
+    fn load(&mut self, number: u64, found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<()> {
+        let path = self.path(number);
+        let (file, content) = (File::options().read(true).write(true).open(&path)?, Zeroizing::new(fs::read(&path)?));
+        let mut segment = Segment { length: content.len() as u64, file, records: 0, is_dirty: true };
+
+        let mut rest = content.as_slice();
+        while !rest.is_empty() {
+            let offset = segment.length - rest.len() as u64;
+            let (record, bytes) = record::decode(offset, rest);
+            rest = rest.split_at(bytes).1;
+
+            match record {
+                Record::Intact { id, tag, plaintext } => {
+                    found(id, tag, plaintext);
+                    self.records.insert(id, Location { segment: number, offset, bytes });
+                    segment.records += 1;
+                }
+                Record::Removed => (),
+                Record::Damaged => {
+                    self.note_damage(&path);
+                    segment.blank(offset, bytes)?;
+                }
+            }
+        }
+
+        self.segments.insert(number, segment);
+        self.delete_if_unused(number)
+    }
+
+    /// Copies the records of release 0.3.0, and then destroys their file. After a crash in between, the copies count.
+    fn migrate(&mut self, path: &Path, found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<()> {
+        let content = Zeroizing::new(fs::read(path)?);
+        for record in legacy::records(&content) {
+            match record {
+                Record::Intact { id, tag, plaintext } if !self.records.contains_key(&id) => {
+                    self.put(id, tag, plaintext.clone())?;
+                    found(id, tag, plaintext);
+                }
+                Record::Intact { .. } | Record::Removed => (),
+                Record::Damaged => self.note_damage(path),
+            }
+        }
+        self.sync()?;
+
+        let file = File::options().write(true).open(path)?;
+        file.write_all_at(&vec![0; content.len()], 0)?;
+        file.sync_data()?;
+        fs::remove_file(path)
+    }
+
+    fn note_damage(&mut self, path: &Path) {
+        tracing::error!(path = %path.display(), "a record is damaged or incomplete, and its content is lost");
+        self.damaged_on_opening += 1;
+    }
+
+    pub(super) fn damaged(&self) -> u64 {
+        self.damaged_on_opening + self.unreadable.len() as u64
+    }
+
+    pub(super) fn put(&mut self, id: RecordId, tag: Option<u64>, plaintext: Vec<u8>) -> io::Result<()> {
         if self.segments.get(&self.current).is_some_and(|segment| segment.length >= SEGMENT_BYTES) {
             self.current += 1;
             self.delete_if_unused(self.current - 1)?;
@@ -120,19 +159,16 @@ impl Segments {
             self.segments.insert(self.current, Segment { file, length: 0, records: 0, is_dirty: true });
             self.has_new_files = true;
         }
-        let key = SealingKey::seal(&mut record)?;
-        let length = u32::try_from(record.len()).map_err(io::Error::other)?;
-        let bytes =
-            [&length.to_be_bytes()[..], &id.0.to_be_bytes(), &tag.unwrap_or(NO_TAG).to_be_bytes(), key.as_bytes(), &record].concat();
         let segment = self.segments.get_mut(&self.current).ok_or_else(missing)?;
         let offset = segment.length;
+        let bytes = record::encode(offset, id, tag, plaintext)?;
         if let Err(error) = segment.file.write_all_at(&bytes, offset) {
             // The part that was written holds the key.
             return segment.file.set_len(offset).and(Err(error));
         }
         (segment.length, segment.is_dirty) = (offset + bytes.len() as u64, true);
         segment.records += 1;
-        self.records.insert(id, Location { segment: self.current, offset });
+        self.records.insert(id, Location { segment: self.current, offset, bytes: bytes.len() });
         self.fresh.insert(id);
         Ok(())
     }
@@ -140,7 +176,7 @@ impl Segments {
     pub(super) fn tag(&mut self, id: RecordId, tag: u64) -> io::Result<()> {
         let Some(&location) = self.records.get(&id) else { return Ok(()) };
         self.fresh.insert(id);
-        self.overwrite(location, TAG_OFFSET, &tag.to_be_bytes())
+        self.overwrite(location, TAG_OFFSET, &record::encode_tag(Some(tag)))
     }
 
     pub(super) fn remove(&mut self, id: RecordId) -> io::Result<()> {
@@ -153,10 +189,18 @@ impl Segments {
         self.delete_if_unused(location.segment)
     }
 
-    pub(super) fn read(&self, id: RecordId) -> io::Result<Vec<u8>> {
-        let location = self.records.get(&id).ok_or_else(missing)?;
-        let record = self.segments.get(&location.segment).ok_or_else(missing)?.read(location.offset)?;
-        record.and_then(|record| record.plaintext).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the record is damaged"))
+    pub(super) fn read(&mut self, id: RecordId) -> io::Result<Vec<u8>> {
+        let location = *self.records.get(&id).ok_or_else(missing)?;
+        let mut bytes = Zeroizing::new(vec![0; location.bytes]);
+        self.segments.get(&location.segment).ok_or_else(missing)?.file.read_exact_at(&mut bytes, location.offset)?;
+
+        if let (Record::Intact { plaintext, .. }, _) = record::decode(location.offset, &bytes) {
+            return Ok(plaintext);
+        }
+        if self.unreadable.insert(id) {
+            tracing::error!(path = %self.path(location.segment).display(), "a record is damaged, and its content is lost");
+        }
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the record is damaged"))
     }
 
     pub(super) fn check_written(&self, ids: &[RecordId]) -> io::Result<()> {
@@ -225,37 +269,25 @@ impl Segments {
     }
 
     fn path(&self, number: u64) -> PathBuf {
-        self.directory.join(format!("{number}.{EXTENSION}"))
+        self.directory.join(format!("{number}{SUFFIX}"))
     }
 }
 
 impl Segment {
-    /// Returns `None` at the end of the segment, or of what a crash left intact.
-    fn read(&self, offset: u64) -> io::Result<Option<StoredRecord>> {
-        let start = offset + HEADER_BYTES as u64;
-        if start > self.length {
-            return Ok(None);
+    /// Overwrites a damaged record, which may still hold a key. Only the torn end of a file is shorter than a header.
+    fn blank(&mut self, offset: u64, bytes: usize) -> io::Result<()> {
+        match record::filler(offset, bytes)? {
+            Some(filler) => self.file.write_all_at(&filler, offset),
+            None if offset + bytes as u64 == self.length => self.file.set_len(offset),
+            None => self.file.write_all_at(&vec![0; bytes], offset),
         }
-        let mut header = [0; HEADER_BYTES];
-        self.file.read_exact_at(&mut header, offset)?;
-        let parse = || {
-            let (length, rest) = header.split_first_chunk()?;
-            let (id, rest) = rest.split_first_chunk()?;
-            let (tag, key) = rest.split_first_chunk()?;
-            Some((u32::from_be_bytes(*length), u64::from_be_bytes(*id), u64::from_be_bytes(*tag), key))
-        };
-        let Some((length, id, tag, key)) = parse().filter(|(length, ..)| *length > 0 && start + u64::from(*length) <= self.length) else {
-            return Ok(None);
-        };
-        let (has_key, mut plaintext) = (key != DESTROYED_KEY, None);
-        if has_key {
-            let mut ciphertext = vec![0; length as usize];
-            self.file.read_exact_at(&mut ciphertext, start)?;
-            plaintext = SealingKey::from_bytes(key).and_then(|key| key.open(ciphertext));
-        }
-        let tag = Some(tag).filter(|tag| *tag != NO_TAG);
-        Ok(Some(StoredRecord { id: RecordId(id), tag, plaintext, has_key, end: start + u64::from(length) }))
     }
+}
+
+/// Returns the numbers of the segments with a suffix.
+fn list(directory: &Path, suffix: &str) -> io::Result<BTreeSet<u64>> {
+    let number = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_str().and_then(|name| name.strip_suffix(suffix)?.parse().ok()));
+    fs::read_dir(directory)?.map(number).filter_map(Result::transpose).collect()
 }
 
 fn missing() -> io::Error {

@@ -45,17 +45,46 @@ async fn no_bytes_of_the_files_decrypt_a_removed_record() {
 }
 
 #[test]
-fn a_torn_or_damaged_record_costs_no_other() {
+fn damage_at_any_byte_costs_one_record_and_is_counted_once() {
+    let texts = ["first", "second", "third"];
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
-    let ids = ["damaged", "intact", "torn"].map(|text| store.put(None, text.into()));
+    for (text, tag) in texts.iter().zip(7..) {
+        store.put(Some(tag), text.as_bytes().to_vec());
+    }
     drop(store);
-    let path = segments(directory.path()).remove(0);
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[55] ^= 1;
-    bytes.pop();
-    fs::write(&path, bytes).unwrap();
-    assert_eq!(open(directory.path()).1, [(ids[1], None, b"intact".to_vec())]);
+
+    let (path, all) = (segments(directory.path()).remove(0), open(directory.path()).1);
+    let intact = fs::read(&path).unwrap();
+    let flipped = (0..intact.len()).map(|at| [&intact[..at], &[intact[at] ^ (1 << (at % 8))], &intact[at + 1..]].concat());
+    let torn = [1, 30, 70].map(|bytes| intact[..intact.len() - bytes].to_vec());
+
+    for (case, damaged) in flipped.chain(torn).enumerate() {
+        fs::write(&path, damaged).unwrap();
+        for counted in [1, 0] {
+            let (store, found) = open(directory.path());
+            assert!(found.len() == 2 && found.iter().all(|record| all.contains(record)), "case {case}: {found:?}");
+            assert_eq!(store.damaged_records(), counted, "case {case}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_of_release_0_3_is_migrated() {
+    let legacy = |id: u64, tag: u64, text: &str| {
+        let mut sealed = text.as_bytes().to_vec();
+        let key = SealingKey::seal(&mut sealed).unwrap();
+        [&u32::try_from(sealed.len()).unwrap().to_be_bytes()[..], &id.to_be_bytes(), &tag.to_be_bytes(), key.as_bytes(), &sealed].concat()
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("3.segment");
+    fs::write(&path, [legacy(4, 9, "tagged"), legacy(5, u64::MAX, "untagged"), vec![1; 9]].concat()).unwrap();
+
+    for counted in [1, 0] {
+        let (store, found) = open(directory.path());
+        assert_eq!(found, [(RecordId(4), Some(9), b"tagged".to_vec()), (RecordId(5), None, b"untagged".to_vec())]);
+        assert_eq!((store.damaged_records(), path.exists()), (counted, false));
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,162 @@
+//! Where the files are, and how they are read.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use proofline_proto::v1::{PayloadBackupProgress, PayloadInventory};
+use prost::Message as _;
+use zeroize::Zeroizing;
+
+use crate::KeyFile;
+
+const SEGMENT_PREFIX: &str = "segment-";
+/// The Linux error number for a bad sector.
+const EIO: i32 = 5;
+
+/// Names a segment's folder and its key file: `segment-FIRST_ENTRY-RANDOM`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SegmentName(pub String);
+
+impl SegmentName {
+    /// Makes a new name.
+    ///
+    /// # Errors
+    /// When the system has no random numbers.
+    pub fn new(first_index: u64) -> io::Result<Self> {
+        Ok(Self(format!("{SEGMENT_PREFIX}{first_index}-{:016x}", getrandom::u64()?)))
+    }
+
+    /// Returns the path of its sealed file, relative to the backup.
+    #[must_use]
+    pub fn sealed_file(&self) -> String {
+        format!("payloads/{}/payloads.sealed", self.0)
+    }
+
+    /// Returns the path of its key file.
+    #[must_use]
+    pub fn key_file(&self, keys: &Path) -> PathBuf {
+        keys.join(format!("{}.key", self.0))
+    }
+
+    /// Reads its keys; `None` if the file is missing.
+    ///
+    /// # Errors
+    /// When the file exists and cannot be read.
+    pub fn read_keys(&self, keys: &Path) -> io::Result<Option<KeyFile>> {
+        Ok(read(&self.key_file(keys))?.map(|file| KeyFile::decode(&Zeroizing::new(file))))
+    }
+
+    /// Lists the segments of a key directory.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn all_in(keys: &Path) -> io::Result<Vec<Self>> {
+        Ok(stems(keys, ".key")?.into_iter().filter(|stem| is_segment(stem)).map(Self).collect())
+    }
+}
+
+/// The payload files of one backup.
+#[derive(Clone, Debug)]
+pub struct BackupFiles {
+    /// The directory of the backup.
+    pub root: PathBuf,
+}
+
+impl BackupFiles {
+    /// The path of the inventory, relative to the backup.
+    pub const INVENTORY: &str = "payloads/inventory";
+    /// The path of the file that names the key directory, relative to the backup.
+    pub const PROGRESS: &str = "payloads/progress";
+
+    /// Returns whether payloads were ever backed up here.
+    #[must_use]
+    pub fn exist(&self) -> bool {
+        fs::read_dir(self.root.join("payloads")).is_ok_and(|mut names| names.next().is_some())
+    }
+
+    /// Returns whether only release 0.3.0 has written them.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn are_legacy(&self) -> io::Result<bool> {
+        Ok(!self.root.join(Self::INVENTORY).exists() && !stems(&self.root.join("payloads"), "")?.iter().any(|name| is_segment(name)))
+    }
+
+    /// Reads a file by its path relative to the backup; `None` if it is missing or on a bad sector.
+    ///
+    /// # Errors
+    /// Any other I/O error.
+    pub fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        read(&self.root.join(path))
+    }
+
+    /// Reads the inventory; `None` if it is missing or damaged.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn inventory(&self) -> io::Result<Option<PayloadInventory>> {
+        let file = self.read(Self::INVENTORY)?.unwrap_or_default();
+        let content = file.split_last_chunk::<32>().filter(|(content, checksum)| blake3::hash(content) == **checksum);
+        Ok(content.and_then(|(content, _)| PayloadInventory::decode(content).ok()))
+    }
+
+    /// Reads the progress file; `None` if it is missing or damaged.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn progress(&self) -> io::Result<Option<PayloadBackupProgress>> {
+        let exact = |file: Vec<u8>| PayloadBackupProgress::decode(&file[..]).ok().filter(|progress| progress.encode_to_vec() == file);
+        Ok(self.read(Self::PROGRESS)?.and_then(exact))
+    }
+
+    /// Returns whether a directory holds the keys of these payloads: it has their id, or a key of theirs. So no single damaged file makes a
+    /// backup useless.
+    ///
+    /// # Errors
+    /// When either directory cannot be read.
+    pub fn belong_to(&self, keys: &Path) -> io::Result<bool> {
+        let own_ids = [self.inventory()?.map(|inventory| inventory.key_directory_id), self.progress()?.map(|file| file.key_directory_id)];
+        let id = read(&keys.join("id"))?;
+        let has_folder = |name: &String| self.root.join("payloads").join(name).is_dir();
+        Ok((id.is_some() && own_ids.contains(&id)) || stems(keys, ".key")?.iter().any(has_folder))
+    }
+}
+
+/// Returns the bytes of an inventory's file.
+#[must_use]
+pub fn encode_inventory(inventory: &PayloadInventory) -> Vec<u8> {
+    let mut file = inventory.encode_to_vec();
+    file.extend(blake3::hash(&file).as_bytes());
+    file
+}
+
+pub(crate) fn is_segment(name: &str) -> bool {
+    name.starts_with(SEGMENT_PREFIX)
+}
+
+pub(crate) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(EIO) => Ok(None),
+        Err(error) => Err(unreadable(path, &error)),
+    }
+}
+
+/// Returns the names with a suffix, without it and in order. A missing directory has none.
+pub(crate) fn stems(directory: &Path, suffix: &str) -> io::Result<Vec<String>> {
+    let names = match fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()) {
+        Ok(names) => names,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(unreadable(directory, &error)),
+    };
+
+    let mut stems: Vec<_> = names.iter().filter_map(|name| Some(name.to_str()?.strip_suffix(suffix)?.to_owned())).collect();
+    stems.sort();
+    Ok(stems)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+}
