@@ -8,6 +8,7 @@ mod corruption;
 mod disk;
 mod membership;
 mod network;
+mod payloads;
 mod process;
 mod relay;
 mod tails;
@@ -100,9 +101,21 @@ impl NodeLane<'_> {
             Fault::KillLeader | Fault::PauseLeader | Fault::RemoveLeader => {
                 self.observer.view().await.and_then(|view| Some(view.leader()?.1)).into_iter().collect()
             }
-            Fault::KillAll | Fault::PowerLossAll | Fault::RollingRestart | Fault::Upgrade | Fault::Helix => places,
-            Fault::LostTails => majority_after(&voters, voter),
-            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::ReplaceNode | Fault::InitAgain => vec![voter],
+            Fault::KillAll
+            | Fault::PowerLossAll
+            | Fault::RollingRestart
+            | Fault::Upgrade
+            | Fault::Helix
+            | Fault::ClocksRestart
+            | Fault::KillSpare => places,
+            Fault::LostTails | Fault::ClocksStep => majority_after(&voters, voter),
+            Fault::BitFlip
+            | Fault::PayloadBitFlip
+            | Fault::Truncate
+            | Fault::OldCopy
+            | Fault::Delete
+            | Fault::ReplaceNode
+            | Fault::InitAgain => vec![voter],
             Fault::PowerLossTwo => places.into_iter().filter(|place| *place != planned.place).collect(),
             _ => vec![planned.place],
         }
@@ -134,6 +147,11 @@ impl NodeLane<'_> {
             Fault::StuckDisk => self.stick_disk(planned, first).await,
             Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate => self.set_clock(planned, first).await,
             Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete => self.damage(planned, first).await,
+            Fault::ClocksStep => self.step_clocks(planned, targets).await,
+            Fault::ClocksRestart => self.restart_with_wrong_clocks(planned).await,
+            Fault::BrokenLogPipe => self.break_log_pipe(planned, first).await,
+            Fault::KillSpare => self.kill_spare(planned).await,
+            Fault::PayloadBitFlip => self.damage_payloads(planned, first).await,
             Fault::LostTails => self.lose_tails(planned, targets).await,
             Fault::Helix => self.damage_each_elsewhere(planned).await,
             Fault::RemoveLeader => self.remove_alive(planned, first).await,
@@ -157,9 +175,12 @@ impl NodeLane<'_> {
             | Fault::AlteredPackets
             | Fault::CannotCall
             | Fault::CutClients => Ok(FaultOutcome::skipped("a fault of the network")),
-            Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayClone | Fault::RelayDiskFull | Fault::RelayPowerLoss => {
-                Ok(FaultOutcome::skipped("a fault of the relay"))
-            }
+            Fault::RelayOversized
+            | Fault::RelayOldCopy
+            | Fault::RelayClone
+            | Fault::RelayDiskFull
+            | Fault::RelayPowerLoss
+            | Fault::RelayBitFlip => Ok(FaultOutcome::skipped("a fault of the relay")),
         }
     }
 

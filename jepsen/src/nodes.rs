@@ -9,6 +9,7 @@ mod process;
 
 pub use clock::{Clock, ClockError};
 pub use disk::{Disk, DiskError, PowerLoss};
+pub(crate) use fleet::CLIENT_PORT;
 pub use fleet::{Fleet, FleetPlan, NodeHost, StartMode, Surprise, WallClocks};
 pub use observer::{ClusterObserver, ClusterView};
 pub use process::{NodeProcess, ProcessError};

@@ -133,6 +133,24 @@ impl Relay {
         Ok((status, health.get("waiting").and_then(Value::as_u64).with_context(|| format!("no `waiting` in {health}"))?))
     }
 
+    /// Returns how many records damage has cost it since its start.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub async fn damaged_records(&self) -> Result<u64> {
+        let (_, health) = self.request("GET", "/v1/health", &Value::Null).await?;
+        health.get("damaged_records").and_then(Value::as_u64).with_context(|| format!("no `damaged_records` in {health}"))
+    }
+
+    /// Stops it with SIGTERM.
+    ///
+    /// # Errors
+    /// When it does not end in time.
+    pub async fn stop(&mut self) -> Result<()> {
+        self.process.take().context("the relay is not running")?.stop(LISTENS_WITHIN).await?;
+        Ok(())
+    }
+
     async fn request(&self, method: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
         let (address, body): (SocketAddr, _) = (self.port.address(), if body.is_null() { String::new() } else { body.to_string() });
         let response =
@@ -186,6 +204,12 @@ impl RelayCaller {
 
     fn new_session(&mut self) -> String {
         self.sessions += 1;
+        self.last_session()
+    }
+
+    /// Returns the session of the newest event.
+    #[must_use]
+    pub fn last_session(&self) -> String {
         format!("relayed-{}", self.sessions)
     }
 

@@ -27,7 +27,7 @@ use crate::{
     nodes::{ClusterObserver, Fleet, FleetPlan, WallClocks},
     offline,
     schedule::{Fault, FaultGroup, Lane, Schedule},
-    workload::{self, WorkloadConfig, WorkloadShape, Workloads},
+    workload::{self, PayloadWorkload, WorkloadConfig, WorkloadShape, Workloads},
 };
 
 /// How long a healed cluster may take until all nodes have the same state.
@@ -97,9 +97,11 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
 
     let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", WorkloadShape::USUAL)?;
     let work = workload::start(work, recorder.clone()).await.context("no work for the cluster")?;
+    let has_payloads = schedule.distinct().iter().any(|fault| fault.threatens_payloads());
+    let payloads = if has_payloads { Some(PayloadWorkload::start(&fleet, &observer).await?) } else { None };
 
     let broken = break_it(&schedule, order, &mut fleet, relay.as_mut(), &observer, &ground.control).await;
-    let recovered_ms = recover(&mut fleet, relay.as_mut(), &observer, &ground.control, work).await;
+    let recovered_ms = recover(&mut fleet, relay.as_mut(), &observer, &ground.control, (work, payloads)).await;
     let relay_failures = relay.map(|relay| relay.failures).unwrap_or_default();
     stop_all(&mut fleet).await?;
     recorder.finish().await.context("the history is not whole")?;
@@ -188,7 +190,7 @@ async fn recover(
     relay: Option<&mut RelayLane>,
     observer: &ClusterObserver,
     control: &SwitchControl,
-    work: Workloads,
+    (work, payloads): (Workloads, Option<PayloadWorkload>),
 ) -> Result<u64> {
     control.clear()?;
     NodeLane { fleet, observer: observer.clone() }.recover().await?;
@@ -203,6 +205,9 @@ async fn recover(
         relay.finish().await;
     }
     work.stop().await;
+    if let Some(payloads) = payloads {
+        workload::read_payloads(fleet, observer, &payloads.stop().await?).await?;
+    }
     let size = observer.agreed(&nodes, AGREED_WITHIN).await.context("the healed nodes do not agree")?;
     recorder.mark(Mark::Recovered { size }).await;
     fleet.check_learners(observer).await?;

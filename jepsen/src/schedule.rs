@@ -12,6 +12,8 @@ use crate::{nodes::Place, random::Random};
 const QUIET: Duration = Duration::from_secs(3);
 /// Rest between two faults of one lane.
 const REST_MS: (u64, u64) = (1_500, 4_000);
+/// Faults whose effect lasts: damage that is not read yet, and a ledger whose time is ahead.
+const LAST: [Fault; 2] = [Fault::Helix, Fault::ClocksRestart];
 
 /// Faults that go together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -83,7 +85,13 @@ impl FaultGroup {
     #[must_use]
     pub fn of(fault: Fault) -> Self {
         match fault {
-            Fault::Kill | Fault::KillLeader | Fault::KillAll | Fault::Pause | Fault::PauseLeader => Self::Process,
+            Fault::Kill
+            | Fault::KillLeader
+            | Fault::KillAll
+            | Fault::Pause
+            | Fault::PauseLeader
+            | Fault::BrokenLogPipe
+            | Fault::KillSpare => Self::Process,
             Fault::PowerLoss
             | Fault::PowerLossTwo
             | Fault::PowerLossAll
@@ -91,8 +99,10 @@ impl FaultGroup {
             | Fault::ReadOnlyDisk
             | Fault::SlowDisk
             | Fault::StuckDisk => Self::Disk,
-            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate => Self::Clock,
-            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::LostTails | Fault::Helix => Self::Corruption,
+            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate | Fault::ClocksStep | Fault::ClocksRestart => Self::Clock,
+            Fault::BitFlip | Fault::PayloadBitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::LostTails | Fault::Helix => {
+                Self::Corruption
+            }
             Fault::RemoveLeader
             | Fault::ReplaceNode
             | Fault::InitAgain
@@ -115,7 +125,12 @@ impl FaultGroup {
             | Fault::AlteredPackets
             | Fault::CannotCall
             | Fault::CutClients => Self::Network,
-            Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayClone | Fault::RelayDiskFull | Fault::RelayPowerLoss => Self::Relay,
+            Fault::RelayOversized
+            | Fault::RelayOldCopy
+            | Fault::RelayClone
+            | Fault::RelayDiskFull
+            | Fault::RelayPowerLoss
+            | Fault::RelayBitFlip => Self::Relay,
         }
     }
 
@@ -156,6 +171,7 @@ fn lasts_ms(fault: Fault) -> (u64, u64) {
         Fault::ReplaceNode | Fault::RollingRestart | Fault::Upgrade => (500, 2_000),
         Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayPowerLoss => (1_000, 3_000),
         Fault::InitAgain => (2_000, 4_000),
+        Fault::KillSpare => (12_000, 14_000),
         Fault::CannotCall => (12_000, 20_000),
         Fault::RemoveLeader => (1_000, 4_000),
         Fault::SnapshotInstall => (45_000, 45_000),
@@ -172,13 +188,11 @@ impl Schedule {
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
-            let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| Lane::of(*fault) == lane && *fault != Fault::Helix).collect();
+            let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| Lane::of(*fault) == lane && !LAST.contains(fault)).collect();
             drawn.extend(draw_lane(seed, lane, length, &of_lane, places));
         }
         drawn.sort_by_key(|planned: &Planned| (planned.at, planned.fault));
-        if faults.contains(&Fault::Helix) {
-            drawn.push(last(seed, length, Fault::Helix));
-        }
+        drawn.extend(LAST.into_iter().filter(|fault| faults.contains(fault)).map(|fault| last(seed, length, fault)));
         for (number, planned) in drawn.iter_mut().enumerate() {
             planned.number = number as u64;
         }
@@ -251,23 +265,23 @@ mod tests {
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let faults = schedule.lane(lane);
             assert!(faults.len() > 10);
-            assert!(faults.windows(2).all(|pair| pair[0].fault == Fault::Helix || pair[0].at + pair[0].duration < pair[1].at));
+            assert!(faults.windows(2).all(|pair| LAST.contains(&pair[1].fault) || pair[0].at + pair[0].duration < pair[1].at));
         }
         assert!(schedule.faults.iter().all(|planned| planned.place.0 < 3 && planned.at < Duration::from_secs(600)));
     }
 
     #[test]
-    fn a_long_schedule_holds_every_fault_and_ends_with_the_helix() {
+    fn a_long_schedule_holds_every_fault_and_ends_with_those_that_last() {
         let schedule = drawn(7, &[FaultGroup::All]);
         let held: std::collections::BTreeSet<Fault> = schedule.faults.iter().map(|planned| planned.fault).collect();
         assert_eq!(held.len(), Fault::value_variants().len());
-        assert_eq!(schedule.lane(Lane::Nodes).last().map(|planned| planned.fault), Some(Fault::Helix));
+        assert!(schedule.lane(Lane::Nodes).iter().map(|planned| planned.fault).collect::<Vec<_>>().ends_with(&LAST));
     }
 
     #[test]
     fn groups_hold_what_their_names_say() {
         assert!(FaultGroup::faults(&[FaultGroup::Clock]).iter().all(|fault| Lane::of(*fault) == Lane::Nodes));
-        assert_eq!(FaultGroup::faults(&[FaultGroup::Clock]).len(), 3);
+        assert_eq!(FaultGroup::faults(&[FaultGroup::Clock]).len(), 5);
         assert_eq!(FaultGroup::faults(&[FaultGroup::All]).len(), Fault::value_variants().len());
         assert_eq!(drawn(7, &[FaultGroup::Clock]).lane(Lane::Network), []);
     }

@@ -12,6 +12,7 @@ mod collector;
 mod connections;
 mod definite_errors;
 mod identities;
+mod payloads;
 mod reader;
 mod responder;
 mod shape;
@@ -31,6 +32,7 @@ use tokio::{sync::watch, task::JoinSet};
 pub use agreement::{await_agreement, read_everything};
 pub use definite_errors::{DEFINITE_REFUSALS, PERMANENT_REFUSALS, refusal_of, write_outcome};
 pub use identities::CollectorIdentity;
+pub use payloads::{PayloadWorkload, read_payloads};
 pub use shape::WorkloadShape;
 
 use crate::{

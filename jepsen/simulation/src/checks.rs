@@ -1,6 +1,6 @@
 //! The checker: decides whether a run kept the ledger's guarantees.
 //!
-//! It has twenty predicates, each a pure function of a history and the final state of the nodes. [`Predicate`] numbers and names them;
+//! Each predicate is a pure function of a history and the final state of the nodes. [`Predicate`] numbers and names them;
 //! `jepsen/CHECKS.md` states them in full. Invariants: a result is *true*, *false* with the anomalies found, or *unknown*, and unknown
 //! never passes. No search is needed, because the log itself gives the order of operations: checking is sorting and counting. It shares
 //! only the message types with the nodes, and uses the verifier for trees and signatures. The one deliberate exception is
@@ -18,6 +18,7 @@ mod mutation;
 mod node_state;
 mod order;
 mod parallel;
+mod payloads;
 mod predicate;
 mod reads;
 mod relay;

@@ -14,7 +14,7 @@ mod value;
 
 pub use fault::{Fault, FaultEvidence, FaultId, FaultRecord, Installed, Mark, TimedMark};
 pub use header::RunHeader;
-pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
+pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome, PAYLOAD_COLLECTOR, RELAY_COLLECTOR, RelayEvent};
 pub use reader::{History, HistoryError};
 pub use recorder::{Actor, DetachedOperation, OpenFault, OpenOperation, Recorder, WriteStats};
 pub use value::{

@@ -1,15 +1,19 @@
 //! A relay under steady load, and operator mistakes with it. The history and the log show whether its events arrived.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Result, anyhow};
 use proofline_cluster::{PlannedRelay, RelaySettings};
 use tokio::time::{Instant, sleep};
 
-use super::FaultOutcome;
+use super::{FaultOutcome, payloads::files_under};
 use crate::{
-    history::RELAY_COLLECTOR,
-    nodes::{Disk, Fleet},
+    history::{Mark, RELAY_COLLECTOR, Recorder},
+    nodes::{CLIENT_PORT, Disk, Fleet},
     program,
     random::Random,
     relay::{POLL, Relay, RelayCaller},
@@ -36,6 +40,8 @@ pub struct RelayLane {
     disk: Disk,
     caller: RelayCaller,
     random: Random,
+    profile: PathBuf,
+    recorder: Recorder,
     /// What the relay did wrong, beside what the log shows.
     pub failures: Vec<String>,
 }
@@ -52,7 +58,8 @@ impl RelayLane {
         let (mut relay, spare) = (configure("relay-a")?, configure("relay-b")?);
         relay.start().await?;
         let (caller, random) = (RelayCaller::new(fleet.recorder().actor()), Random::of(seed, "relay"));
-        Ok(Self { relay, spare, disk, caller, random, failures: Vec::new() })
+        let (profile, recorder) = (fleet.plan.profile(RELAY_COLLECTOR), fleet.recorder().clone());
+        Ok(Self { relay, spare, disk, caller, random, profile, recorder, failures: Vec::new() })
     }
 
     /// Sends events and tool calls for a while.
@@ -84,6 +91,7 @@ impl RelayLane {
             Fault::RelayClone => self.run_clone(planned.duration).await,
             Fault::RelayDiskFull => self.fill_disk(planned.duration).await,
             Fault::RelayPowerLoss => self.lose_power(planned.duration).await,
+            Fault::RelayBitFlip => self.flip_bit().await,
             _ => Ok(FaultOutcome::skipped("not a fault of the relay")),
         }
     }
@@ -186,6 +194,34 @@ impl RelayLane {
         Ok(FaultOutcome::counted([("waiting", waiting), ("bytes_lost", lost.bytes_lost)], ""))
     }
 
+    /// Queues events while the relay's profile names no node, and damages one in the middle.
+    async fn flip_bit(&mut self) -> Result<FaultOutcome> {
+        self.drain().await?;
+        self.relay.stop().await?;
+        let profile = fs::read_to_string(&self.profile)?;
+        fs::write(&self.profile, profile.replace(&format!(":{CLIENT_PORT}"), ":1"))?;
+        self.relay.start().await?;
+
+        self.caller.report(&self.relay, 3).await;
+        self.caller.report(&self.relay, 1).await;
+        let session = self.caller.last_session();
+        self.caller.report(&self.relay, 3).await;
+        let waiting = self.relay.health().await?.1;
+        self.relay.stop().await?;
+        fs::write(&self.profile, profile)?;
+
+        let copies = if waiting >= 7 { flip_in_each(&self.relay.data, &session)? } else { 0 };
+        self.relay.start().await?;
+        let records = self.relay.damaged_records().await?;
+        self.recorder.mark(Mark::RelayDamageReported { records }).await;
+        if copies > 0 && records == 0 {
+            return Err(self.fail(&format!("does not report that the event of {session} is damaged")));
+        }
+
+        self.drain().await?;
+        Ok(FaultOutcome::counted([("copies_damaged", copies), ("records_reported", records)], ""))
+    }
+
     /// Sends events faster than the ledger takes them, and returns how many wait.
     async fn build_backlog(&mut self) -> u64 {
         for _ in 0..20 {
@@ -286,4 +322,18 @@ impl RelayLane {
 fn is_stale(relay: &mut Relay) -> Result<bool> {
     let (reason, code) = STALE;
     Ok(relay.ended()?.and_then(|status| status.code()) == Some(code) && relay.last_words().contains(reason))
+}
+
+/// Flips a bit of a text wherever a database has it, and returns how often that is. Only one copy is current.
+fn flip_in_each(data: &Path, text: &str) -> Result<u64> {
+    let mut copies = 0;
+    for file in files_under(data)?.into_iter().filter(|file| file.ends_with("records.redb")) {
+        let mut bytes = fs::read(&file)?;
+        for at in memchr::memmem::find_iter(&bytes, text).collect::<Vec<_>>() {
+            bytes.get_mut(at).into_iter().for_each(|byte| *byte ^= 1);
+            copies += 1;
+        }
+        fs::write(&file, bytes)?;
+    }
+    Ok(copies)
 }

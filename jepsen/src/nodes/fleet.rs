@@ -25,7 +25,7 @@ use crate::{
     planted,
 };
 
-const CLIENT_PORT: u16 = 7443;
+pub(crate) const CLIENT_PORT: u16 = 7443;
 const TILES_PORT: u16 = 7480;
 const PEER_PORTS: u16 = 7500;
 /// How long a node may take until it knows a leader.
@@ -195,13 +195,22 @@ impl Fleet {
     /// # Errors
     /// When the process cannot be started.
     pub async fn start(&mut self, slot: Place) -> Result<()> {
+        let node = self.at(slot)?.node.clone();
+        self.start_logging_to(slot, &self.log(&node)).await
+    }
+
+    /// Like [`Self::start`], with another file for the node's output.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub async fn start_logging_to(&mut self, slot: Place, log: &Path) -> Result<()> {
         let (run, node) = (self.run.clone(), self.at(slot)?.node.clone());
-        let (mut command, log) = (self.command(&node, "run"), self.log(&node));
+        let mut command = self.command(&node, "run");
         let station = self.at(slot)?;
         if let Some(clock) = &station.clock {
             command.envs(clock.environment());
         }
-        station.process = Some(NodeProcess::start(&node.name, &station.namespace, &run, &log, command)?);
+        station.process = Some(NodeProcess::start(&node.name, &station.namespace, &run, log, command)?);
         station.last_code = None;
         self.recorder.mark(Mark::Started { node: NodeId(node.node_id) }).await;
         Ok(())

@@ -83,6 +83,18 @@ impl ClusterView {
         most.abs_diff(least)
     }
 
+    /// Returns how many more nodes may fail.
+    #[must_use]
+    pub fn failure_tolerance(&self) -> u32 {
+        self.status.failure_tolerance
+    }
+
+    /// Returns the nodes that report a kind of problem.
+    pub fn reporting(&self, kind: &str) -> impl Iterator<Item = NodeId> {
+        let nodes = self.status.nodes.iter().filter(move |node| node.problems.iter().any(|problem| problem.kind == kind));
+        nodes.map(|node| NodeId(node.node_id))
+    }
+
     /// Returns the members' ids.
     #[must_use]
     pub fn members(&self) -> Vec<u64> {
@@ -181,8 +193,8 @@ impl ClusterObserver {
         timeout(within, found).await.ok()
     }
 
-    /// Waits until every one of `nodes` has applied what any of them had at the first look, and returns that size. Under work no two are asked
-    /// at the same entry.
+    /// Waits until every one of `nodes` has applied what any of them had at the first look, and returns that size. Under work no two are
+    /// asked at the same entry.
     pub async fn caught_up(&self, nodes: &[NodeId], within: Duration) -> Option<u64> {
         let found = async {
             let mut wanted = None;

@@ -1,4 +1,4 @@
-//! P17 to P20: liveness and its time limits.
+//! P17 to P20 and P22: liveness and its time limits.
 
 use super::{
     Judgement,
@@ -72,9 +72,7 @@ pub(super) fn recovery(reading: &RunIndex<'_>) -> Judgement {
 
 pub(super) fn liveness(reading: &RunIndex<'_>) -> Judgement {
     let mut found = AnomalyCollector::default();
-    let mut acknowledged: Vec<Moment> =
-        reading.operations().iter().filter(is_write).filter(|it| it.answer().is_some()).map(|it| it.returned).collect();
-    acknowledged.sort_unstable();
+    let acknowledged = acknowledgements(reading);
     let (bounds, spans) = (reading.case.bounds, stable_spans(reading));
     if !spans.iter().any(|span| span.1.ms_since(span.0) > bounds.available_ms) {
         found.open("the cluster was never stable for long enough to say");
@@ -95,6 +93,29 @@ pub(super) fn liveness(reading: &RunIndex<'_>) -> Judgement {
         }
     }
     found.judgement()
+}
+
+/// The promise of `status` covers the faults that it has had time to see, and none that begins later.
+pub(super) fn spare(reading: &RunIndex<'_>) -> Judgement {
+    let (history, acknowledged) = (&reading.case.history, acknowledgements(reading));
+    let mut found = AnomalyCollector::default();
+
+    for marked in &history.marks {
+        let Mark::SpareKilled { promised_ms, down_ms } = marked.what else { continue };
+        let later_faults = history.faults.iter().filter(|fault| !fault.fault.is_of_relay() && fault.began.plus_ms(promised_ms) > marked.at);
+        let end = later_faults.map(|fault| fault.began).fold(marked.at.plus_ms(down_ms), Moment::min);
+        if marked.at < end {
+            check_gaps(&acknowledged, (marked.at, end), "no-writes-without-the-spare", reading.case.bounds.cannot_call_ms, &mut found);
+        }
+    }
+    found.judgement()
+}
+
+/// Returns when writes were acknowledged, in order.
+fn acknowledgements(reading: &RunIndex<'_>) -> Vec<Moment> {
+    let mut times: Vec<_> = reading.operations().iter().filter(is_write).filter(|it| it.answer().is_some()).map(|it| it.returned).collect();
+    times.sort_unstable();
+    times
 }
 
 fn check_gaps(acknowledged: &[Moment], (from, to): (Moment, Moment), name: &'static str, bound: u64, found: &mut AnomalyCollector) {

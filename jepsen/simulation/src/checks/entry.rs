@@ -4,7 +4,7 @@ use proofline_proto::v1::{self, command::Action, entry_core::Body as Recorded};
 use proofline_verifier::{ContentHash, TreeHash as _};
 use prost::{Message, bytes::Bytes};
 
-use crate::history::{BatchId, Digest, EventId, LaneId, Nonce, RELAY_COLLECTOR, Ruling};
+use crate::history::{BatchId, Digest, EventId, LaneId, Nonce, PAYLOAD_COLLECTOR, RELAY_COLLECTOR, Ruling};
 
 /// One entry.
 #[derive(Clone, Debug)]
@@ -176,7 +176,7 @@ fn body(entry_body: Recorded, ruling: Ruling) -> Option<EntryBody> {
                 Action::Release(it) => EntryBody::Release { nonce, containment: it.containment_id },
                 other => EntryBody::Command {
                     nonce,
-                    registers: matches!(other, Action::RegisterCollector(it) if it.collector_id != RELAY_COLLECTOR),
+                    registers: matches!(other, Action::RegisterCollector(it) if ![RELAY_COLLECTOR, PAYLOAD_COLLECTOR].contains(&it.collector_id.as_str())),
                 },
             }
         }
@@ -233,7 +233,7 @@ struct PartialSpawn {
 fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
     let exact = &recorded.event;
     let glimpse = PartialEvent::decode(exact.as_ref()).ok()?;
-    let (parent, spawned) = (glimpse.session?.parent, glimpse.spawned.map(|it| it.child));
+    let (parent, spawned) = (glimpse.session.map(|it| it.parent), glimpse.spawned.map(|it| it.child));
     let at = recorded.at?;
     Some(EntryBody::Event {
         offset: at.offset,
@@ -243,7 +243,7 @@ fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
         id: EventId(glimpse.id.as_slice().try_into().unwrap_or_default()),
         digest: Digest::of(exact),
         ruling,
-        parent: Some(parent).filter(|parent| !parent.is_empty()),
+        parent: parent.filter(|parent| !parent.is_empty()),
         spawned,
     })
 }

@@ -31,7 +31,7 @@ const fn by(caught_by: Predicate, name: &'static str, alter: fn(&mut MutationCon
 }
 
 /// Every mutation, ordered by predicate.
-pub const MUTATIONS: [Mutation; 63] = [
+pub const MUTATIONS: [Mutation; 65] = [
     by(Predicate::Agreement, "the end of one node's log is another", log::fork),
     by(Predicate::Agreement, "one node lacks the last entries", log::shorten),
     by(Predicate::Agreement, "one node has another state", log::other_state),
@@ -103,6 +103,8 @@ pub const MUTATIONS: [Mutation; 63] = [
     ),
     by(Predicate::Overload, "a node held a byte too much", time::too_much_memory),
     by(Predicate::NotVacuous, "a scheduled fault was never seen", history::unseen_fault),
+    by(Predicate::Payloads, "one node returns no payload and reports nothing", reads::lose_payload),
+    by(Predicate::Spare, "nothing was acknowledged after a spare node was killed", time::idle_without_the_spare),
 ];
 
 /// The result of one mutation.

@@ -10,7 +10,7 @@ macro_rules! predicates {
 
         impl Predicate {
             /// Every predicate, in the order of its number.
-            pub const ALL: [Self; 20] = [$(Self::$name),*];
+            pub const ALL: [Self; 22] = [$(Self::$name),*];
 
             /// Returns its number and name.
             #[must_use]
@@ -68,6 +68,10 @@ predicates! {
     Overload = "P19 overload", "memory stays bounded";
     /// P20
     NotVacuous = "P20 not vacuous", "what was scheduled was seen to happen";
+    /// P21.
+    Payloads = "P21 payloads", "no payload is lost before its time without a report";
+    /// P22.
+    Spare = "P22 spare", "after status has said that one node may fail, the cluster writes without any one";
 }
 
 impl fmt::Display for Predicate {

@@ -35,12 +35,16 @@ impl Delivery<'_> {
 
 /// Every event that was sent to the relay or came from it, by session and kind.
 #[derive(Debug)]
-pub(super) struct Deliveries<'a>(BTreeMap<(String, RelayEvent), Delivery<'a>>);
+pub(super) struct Deliveries<'a> {
+    events: BTreeMap<(String, RelayEvent), Delivery<'a>>,
+    /// How many events the relay's heartbeats report as dropped.
+    dropped: u64,
+}
 
 impl<'a> Deliveries<'a> {
     pub(super) fn of(reading: &RunIndex<'a>) -> Self {
         let relayed = (0..).zip(reading.log).zip(&reading.entries);
-        let relayed = relayed.filter(|(_, entry)| entry.as_ref().is_some_and(|entry| is_from_relay(&entry.body)));
+        let relayed = relayed.filter(|(_, entry)| entry.as_ref().is_some_and(|entry| is_from(RELAY_COLLECTOR, &entry.body)));
         Self::new(reading.operations(), relayed.filter_map(|((index, exact), _)| Some((index, decode(exact)?))))
     }
 
@@ -50,12 +54,18 @@ impl<'a> Deliveries<'a> {
             let Action::Relay { event, sessions } = &operation.action else { continue };
             sessions.iter().for_each(|session| all.entry((session.clone(), *event)).or_default().tries.push(operation));
         }
+
+        let mut dropped = 0;
         for (index, event) in recorded {
             let (kind, has_other_status) = match event.body {
                 Some(Told::ModelCall(_)) => (RelayEvent::ModelCall, false),
                 Some(Told::Annotation(_)) => (RelayEvent::Annotation, false),
                 Some(Told::ActionIntent(_)) => (RelayEvent::Intent, false),
                 Some(Told::ActionOutcome(outcome)) => (RelayEvent::Outcome, outcome.status() != v1::OutcomeStatus::Failed),
+                Some(Told::Heartbeat(heartbeat)) => {
+                    dropped += heartbeat.dropped_since_last;
+                    continue;
+                }
                 _ => continue,
             };
             let Some(session) = event.session else { continue };
@@ -63,11 +73,15 @@ impl<'a> Deliveries<'a> {
             delivery.indexes.push(index);
             delivery.has_other_status |= has_other_status;
         }
-        Self(all)
+        Self { events: all, dropped }
     }
 
-    pub(super) fn check_nothing_lost(&self, found: &mut AnomalyCollector) {
-        self.report(found, "relay-acknowledged-and-lost", |_, it| it.is_acknowledged() && (it.indexes.is_empty() || it.has_other_status));
+    /// The relay may lose a damaged event if it has `reported` that in its health, and also in the log.
+    pub(super) fn check_nothing_lost(&self, found: &mut AnomalyCollector, reported: u64) {
+        let is_lost = |it: &Delivery<'_>| it.is_acknowledged() && (it.indexes.is_empty() || it.has_other_status);
+        if self.events.values().filter(|it| is_lost(it)).count() as u64 > reported.min(self.dropped) {
+            self.report(found, "relay-acknowledged-and-lost", |_, it| is_lost(it));
+        }
     }
 
     pub(super) fn check_nothing_invented(&self, found: &mut AnomalyCollector) {
@@ -83,27 +97,27 @@ impl<'a> Deliveries<'a> {
     }
 
     pub(super) fn check_not_vacuous(&self, found: &mut AnomalyCollector) {
-        let acknowledged = self.0.values().filter(|it| it.is_acknowledged()).count();
+        let acknowledged = self.events.values().filter(|it| it.is_acknowledged()).count();
         if acknowledged < ACKNOWLEDGED_MIN {
             found.open(format!("the relay acknowledged {acknowledged} events, {ACKNOWLEDGED_MIN} are demanded"));
         }
     }
 
     fn report(&self, found: &mut AnomalyCollector, name: &'static str, is_wrong: impl Fn(RelayEvent, &Delivery<'_>) -> bool) {
-        for ((session, kind), delivery) in self.0.iter().filter(|((_, kind), delivery)| is_wrong(*kind, delivery)) {
+        for ((session, kind), delivery) in self.events.iter().filter(|((_, kind), delivery)| is_wrong(*kind, delivery)) {
             let detail = format!("{kind:?} of session {session}, at entries {:?}", delivery.indexes);
             found.add(Anomaly::new(name, detail).by(delivery.tries.iter().map(|it| it.id)));
         }
     }
 }
 
-/// Tells whether the relay signed what an entry records. The history has its callers' requests, and not its batches.
-pub(super) fn is_from_relay(body: &EntryBody) -> bool {
+/// Tells whether a collector signed what an entry records.
+pub(super) fn is_from(collector: &str, body: &EntryBody) -> bool {
     match body {
         EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => {
-            batch.lane.collector == RELAY_COLLECTOR
+            batch.lane.collector == collector
         }
-        EntryBody::Opened { lane, .. } => lane.collector == RELAY_COLLECTOR,
+        EntryBody::Opened { lane, .. } => lane.collector == collector,
         // An honest relay never signs two batches at one position.
         EntryBody::Equivocation { .. }
         | EntryBody::Revoke { .. }
@@ -139,7 +153,7 @@ mod tests {
             ..Default::default()
         };
         let (deliveries, mut found) = (Deliveries::new(&operations, (0..).zip(statuses.iter().map(event))), AnomalyCollector::default());
-        deliveries.check_nothing_lost(&mut found);
+        deliveries.check_nothing_lost(&mut found, 0);
         deliveries.check_nothing_invented(&mut found);
         deliveries.check_at_most_once(&mut found);
         match found.judgement() {

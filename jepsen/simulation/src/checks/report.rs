@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    Judgement, Predicate, RecordedRun, RunIndex, availability, checkpoints, containment, corruption, order, reads, safety, sessions,
-    streams,
+    Judgement, Predicate, RecordedRun, RunIndex, availability, checkpoints, containment, corruption, order, payloads, reads, safety,
+    sessions, streams,
 };
 
 /// The results of all predicates.
@@ -123,5 +123,7 @@ fn check(predicate: Predicate, run: &RunIndex<'_>) -> Judgement {
         Predicate::Liveness => availability::liveness(run),
         Predicate::Overload => availability::overload(run),
         Predicate::NotVacuous => availability::not_vacuous(run),
+        Predicate::Payloads => payloads::none_lost(run),
+        Predicate::Spare => availability::spare(run),
     }
 }

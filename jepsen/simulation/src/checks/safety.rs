@@ -8,10 +8,12 @@ use super::{
     Judgement,
     anomaly::{Anomaly, AnomalyCollector},
     entry::EntryBody,
-    relay::{Deliveries, is_from_relay},
+    relay::{Deliveries, is_from},
     run_index::{BatchAttempts, ReplayResult, RequestAttempts, RunIndex},
 };
-use crate::history::{Action, Answer, LaneId, Mark, Moment, NodeId, Operation, Outcome, Receipt, Ruling};
+use crate::history::{
+    Action, Answer, LaneId, Mark, Moment, NodeId, Operation, Outcome, PAYLOAD_COLLECTOR, RELAY_COLLECTOR, Receipt, Ruling,
+};
 
 pub(super) fn agreement(reading: &RunIndex<'_>) -> Judgement {
     let mut found = AnomalyCollector::default();
@@ -55,7 +57,9 @@ pub(super) fn nothing_lost(reading: &RunIndex<'_>) -> Judgement {
             check_request(reading, &mut found, request, operation);
         }
     }
-    Deliveries::of(reading).check_nothing_lost(&mut found);
+    let marks = reading.case.history.marks.iter();
+    let reported = marks.filter(|marked| matches!(marked.what, Mark::RelayDamageReported { records: 1.. })).count() as u64;
+    Deliveries::of(reading).check_nothing_lost(&mut found, reported);
     found.judgement()
 }
 
@@ -136,7 +140,8 @@ pub(super) fn nothing_invented(reading: &RunIndex<'_>) -> Judgement {
 fn check_origin(reading: &RunIndex<'_>, found: &mut AnomalyCollector, index: u64, body: &EntryBody) {
     let phantom = |detail: &str| Anomaly::new("phantom-entry", detail).at(index);
     match body {
-        _ if is_from_relay(body) => {}
+        // The history has none of their batches.
+        _ if is_from(RELAY_COLLECTOR, body) || is_from(PAYLOAD_COLLECTOR, body) => {}
         EntryBody::Event { offset, id, digest, .. } => {
             let sent = reading.batch_at(index).and_then(|sent| sent.events.get(*offset as usize));
             match sent {

@@ -58,6 +58,10 @@ pub enum Fault {
     Pause,
     /// SIGSTOP of the node that leads, later SIGCONT
     PauseLeader,
+    /// A node's standard error is a pipe whose reader has gone
+    BrokenLogPipe,
+    /// `kill -9` of a node after `status` has said for some seconds that one may fail; another one's disk may be stuck meanwhile
+    KillSpare,
     /// A node loses power: what is not on its disk is gone
     PowerLoss,
     /// All nodes but one lose power at once: two of three
@@ -78,8 +82,14 @@ pub enum Fault {
     ClockSkew,
     /// The clock of a node runs at half or double speed, timers too
     ClockRate,
+    /// The wall clocks of a majority jump ahead by 2 to 25 days while the nodes run
+    ClocksStep,
+    /// The nodes of a majority restart with clocks that are ahead by as much, and then with right ones; comes last
+    ClocksRestart,
     /// One bit of a file of a killed node is flipped
     BitFlip,
+    /// One bit of a killed node's payloads, or of their keys, is flipped
+    PayloadBitFlip,
     /// A file of a killed node loses its end
     Truncate,
     /// A file of a killed node gets back what it held some seconds before
@@ -112,13 +122,24 @@ pub enum Fault {
     RelayDiskFull,
     /// The relay loses power while events wait
     RelayPowerLoss,
+    /// One bit of an event in the queue of the stopped relay is flipped
+    RelayBitFlip,
 }
 
 impl Fault {
     /// Tells whether it is done to the relay, and to no node.
     #[must_use]
     pub const fn is_of_relay(self) -> bool {
-        matches!(self, Self::RelayOversized | Self::RelayOldCopy | Self::RelayClone | Self::RelayDiskFull | Self::RelayPowerLoss)
+        matches!(
+            self,
+            Self::RelayOversized | Self::RelayOldCopy | Self::RelayClone | Self::RelayDiskFull | Self::RelayPowerLoss | Self::RelayBitFlip
+        )
+    }
+
+    /// Tells whether it could cost payloads, so that a run with it must have stored some.
+    #[must_use]
+    pub const fn threatens_payloads(self) -> bool {
+        matches!(self, Self::ClocksStep | Self::ClocksRestart | Self::PayloadBitFlip)
     }
 
     /// Tells whether the leader must change by it, so that a run with it must have seen that.
@@ -260,6 +281,35 @@ pub enum Mark {
         node: NodeId,
         /// How.
         how: String,
+    },
+    /// The upload of a payload was acknowledged. Its retention outlasts the run.
+    PayloadStored {
+        /// The entry that commits to it.
+        index: u64,
+    },
+    /// At the end, a node returned a payload as it was uploaded.
+    PayloadRead {
+        /// Which node.
+        node: NodeId,
+        /// The entry that commits to it.
+        index: u64,
+    },
+    /// At the end, a node's status said that it has damaged payloads which no other node has given it.
+    PayloadLossReported {
+        /// Which node.
+        node: NodeId,
+    },
+    /// A node is killed because `status` has said for some seconds that one may fail.
+    SpareKilled {
+        /// For how long it had said so.
+        promised_ms: u64,
+        /// For how long the node stays down.
+        down_ms: u64,
+    },
+    /// The relay's health said that damage has cost it records.
+    RelayDamageReported {
+        /// How many.
+        records: u64,
     },
 }
 

@@ -8,6 +8,8 @@ use super::value::{
 
 /// The collector as which a run's relay is registered.
 pub const RELAY_COLLECTOR: &str = "relay";
+/// The collector whose events commit to payloads. The history has its uploads, and not its batches.
+pub const PAYLOAD_COLLECTOR: &str = "payloads";
 
 /// The kind of an event that is sent through the relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

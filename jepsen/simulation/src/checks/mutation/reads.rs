@@ -3,7 +3,7 @@
 use super::context::MutationContext;
 use crate::{
     checks::{RunIndex, availability::stable_spans, checkpoints::coverage_deadline},
-    history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Moment, Observation, Observed, Outcome, Run},
+    history::{Action, Answer, CheckpointSeen, Digest, LaneHead, Mark, Moment, Observation, Observed, Outcome, Run, TimedMark},
 };
 
 fn entries_read(answer: Option<&Answer>) -> bool {
@@ -211,4 +211,12 @@ pub(super) fn checkpoints_stand_still(context: &mut MutationContext<'_>) -> Opti
         is_stable && due < ended && batch.acknowledgements().any(|(_, index, _)| index >= first)
     });
     is_overdue.then_some(())
+}
+
+pub(super) fn lose_payload(context: &mut MutationContext<'_>) -> Option<()> {
+    let (_, others) = context.case.finals.nodes.split_first()?;
+    let reads = others.iter().map(|state| Mark::PayloadRead { node: state.node, index: 1 });
+    let marks = [Mark::PayloadStored { index: 1 }].into_iter().chain(reads);
+    context.case.history.marks.extend(marks.map(|what| TimedMark { at: Moment(1), what }));
+    Some(())
 }

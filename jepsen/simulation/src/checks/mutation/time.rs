@@ -60,6 +60,13 @@ pub(super) fn idle_beside_one_that_cannot_call(context: &mut MutationContext<'_>
     Some(())
 }
 
+pub(super) fn idle_without_the_spare(context: &mut MutationContext<'_>) -> Option<()> {
+    let (from, down_ms) = (an_acknowledgement_before_the_last_write(context)?, context.case.bounds.cannot_call_ms + 1_000);
+    stand_still(context, from, down_ms);
+    context.case.history.marks.push(TimedMark { at: from, what: Mark::SpareKilled { promised_ms: 0, down_ms } });
+    Some(())
+}
+
 fn an_acknowledgement_before_the_last_write(context: &mut MutationContext<'_>) -> Option<Moment> {
     let is_write = |action: &Action| matches!(action, Action::Append { .. });
     let last = context.case.history.operations.iter().filter(|it| is_write(&it.action)).map(|it| it.invoked).max()?;
