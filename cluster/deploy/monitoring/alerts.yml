@@ -17,13 +17,17 @@ groups:
             clocks, and the latency of the disks. Delete nothing, and do not run `init`.
           runbook: docs/operating/runbook.md#too-few-nodes-run
 
-      # The node that reaches most voters speaks for the cluster. A cluster of one has no spare voter by choice.
+      # The node that reaches most voters speaks for the cluster. A cluster of one has no spare voter by choice, and one without a majority
+      # has the alert above. Releases up to 0.3.0 do not report their failure tolerance.
       - alert: ProoflineNoSpareVoter
-        expr: max by (cluster) (proofline_raft_voters_reached - floor((proofline_raft_voters > 1) / 2)) == 1
+        expr: |
+          max by (cluster) (proofline_raft_voters_reached - floor((proofline_raft_voters > 1) / 2)) == 1
+          or max by (cluster) (proofline_failure_tolerance) == 0
+          and max by (cluster) (proofline_raft_voters_reached - floor((proofline_raft_voters > 1) / 2)) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the loss of one more node stops all writes"
+          summary: "{{ $labels.cluster }}: the loss of one more node stops writes or checkpoints"
           description: Restart and upgrade nothing. Run `proofline cluster status`, and bring back or replace the missing node.
           runbook: docs/operating/change-members.md#replace-a-node
 
@@ -239,6 +243,41 @@ groups:
           summary: "{{ $labels.cluster }}: the clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
           description: Repair NTP on that machine. Beyond 5 s the node accepts no writes. It needs no restart.
           runbook: docs/operating/runbook.md#clocks
+
+      - alert: ProoflineTimeIsWrong
+        expr: max by (cluster, instance) (proofline_health_problem{kind=~"clock_step|time_ahead"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the system clock of {{ $labels.instance }} and the ledger's time are far apart"
+          description: Run `proofline cluster status`. Correct the clock before that node restarts, or accept it if it is right.
+          runbook: docs/operating/runbook.md#clocks
+
+      - alert: ProoflineRetentionPaused
+        expr: proofline_health_problem{kind="retention_paused"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has not seen some time pass, by which retention will delete"
+          description: After a downtime, do nothing. Otherwise correct that clock within 72 hours.
+          runbook: docs/operating/runbook.md#clocks
+
+      - alert: ProoflinePayloadsDamaged
+        expr: proofline_health_problem{kind="payloads_damaged"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has damaged payloads that no other node has given it"
+          description: Bring back the other nodes, and check the disk.
+          runbook: docs/guides/manage-payloads.md#where-payloads-are
+
+      - alert: ProoflineRelayRecordsDamaged
+        expr: proofline_relay_damaged_records_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the relay {{ $labels.instance }} has lost {{ $value }} records of {{ $labels.tenant }} to damage"
+          description: Check its disk. A restart clears the count.
+          runbook: docs/operating/run-a-relay.md#damaged-files
 
       - alert: ProoflineCertificateEndsSoon
         expr: proofline_certificate_ends_seconds < 14 * 86400

@@ -71,6 +71,45 @@ tests:
           - {labels: '{alertname="ProoflineNoSpareVoter", cluster="3-of-4"}', value: 1}
           - {labels: '{alertname="ProoflineNoSpareVoter", cluster="3-of-5"}', value: 1}
 
+  - name: a voter that answers but makes no progress is no spare
+    interval: 1m
+    input_series:
+      - {series: 'proofline_raft_voters_reached{cluster="stuck"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="stuck"}', values: 3x20}
+      - {series: 'proofline_failure_tolerance{cluster="stuck"}', values: 0x20}
+      - {series: 'proofline_raft_voters_reached{cluster="healthy"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="healthy"}', values: 3x20}
+      - {series: 'proofline_failure_tolerance{cluster="healthy"}', values: 1x20}
+      - {series: 'proofline_raft_voters_reached{cluster="single"}', values: 1x20}
+      - {series: 'proofline_raft_voters{cluster="single"}', values: 1x20}
+      - {series: 'proofline_failure_tolerance{cluster="single"}', values: 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNoSpareVoter", cluster="stuck"}', value: 1}
+
+  - name: wrong time and damage
+    interval: 1m
+    input_series:
+      - {series: 'proofline_health_problem{cluster="healthy", kind="clock_step"}', values: 0x20}
+      - {series: 'proofline_relay_damaged_records_total{cluster="healthy"}', values: 0x20}
+      - {series: 'proofline_health_problem{cluster="step", kind="clock_step"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="ahead", kind="time_ahead"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="paused", kind="retention_paused"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="damaged", kind="payloads_damaged"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="repaired", kind="payloads_damaged"}', values: 1 1 0x18}
+      - {series: 'proofline_relay_damaged_records_total{cluster="relay"}', values: 2x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineTimeIsWrong", cluster="step"}', value: 1}
+          - {labels: '{alertname="ProoflineTimeIsWrong", cluster="ahead"}', value: 1}
+          - {labels: '{alertname="ProoflineRetentionPaused", cluster="paused"}', value: 1}
+          - {labels: '{alertname="ProoflinePayloadsDamaged", cluster="damaged"}', value: 1}
+          - {labels: '{alertname="ProoflineRelayRecordsDamaged", cluster="relay"}', value: 1}
+
   - name: a node is not blamed for failing to call one that is down
     interval: 1m
     input_series:

@@ -20,7 +20,15 @@ BACKUP_OVERDUE = "ProoflineBackupOverdue"
 # A development cluster has two registrars and one administrator.
 NO_SPARE_KEYS = {"ProoflineNoSpareAdministrator", "ProoflineNoSpareRegistrar"}
 # No trouble causes these. They have only their unit tests.
-NOT_DRILLED = {"ProoflineEndedLogLacksCopies", "ProoflineEventsLost", "ProoflineRelayCertificateEndsSoon", "ProoflineReleasesBlocked"}
+NOT_DRILLED = {
+    "ProoflineEndedLogLacksCopies",
+    "ProoflineEventsLost",
+    "ProoflinePayloadsDamaged",
+    "ProoflineRelayCertificateEndsSoon",
+    "ProoflineRelayRecordsDamaged",
+    "ProoflineReleasesBlocked",
+    "ProoflineRetentionPaused",
+}
 # It has a series for each ended log, and these clusters have none.
 ENDED_LOG_COPIES = "proofline_ended_log_copies"
 

@@ -67,13 +67,28 @@ def a_receiver_refuses_a_containment(cluster: Cluster, _: Prometheus) -> Iterato
         wait_for("waiting messages", lambda: cluster.leader().metric("outlet_pending_messages"), 0)
 
 
-@fires("ProoflineNodeDoesNotCosign", "ProoflineNodeNotReady")
-def a_clock_is_ten_minutes_behind(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
+@fires("ProoflineTimeIsWrong")
+def a_clock_steps_ten_minutes_back(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
     node = cluster.nodes[-1]
     node.set_clock(-600)
+    yield [{"instance": node.instance}]
+    node.set_clock(0)
+
+
+@fires("ProoflineNodeNotReady")
+def a_clock_is_half_a_minute_behind(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
+    node = cluster.nodes[-1]
+    node.set_clock(-30)
+    yield [{"instance": node.instance}]
+    node.set_clock(0)
+
+
+@fires("ProoflineNodeDoesNotCosign")
+def a_follower_is_killed_under_traffic(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
+    node = cluster.followers()[0]
     with cluster.traffic():
-        yield [{"instance": node.instance, "cosigner": f"proofline.local/{node.name}"}]
-        node.set_clock(0)
+        with killed(node):
+            yield [{"cosigner": f"proofline.local/{node.name}"}]
         cosigned = f'cosignatures_total{{cosigner="proofline.local/{node.name}",result="cosigned"}}'
         before = cluster.leader().metric(cosigned)
         wait_for("the node cosigns", lambda: cluster.leader().metric(cosigned) > before)
