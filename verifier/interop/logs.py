@@ -132,14 +132,11 @@ class LogCheckpoint(Checkpoint):
         blobs = (self.lines.get((key.name, key.id)) for key in self.ledger_policy.policy.witnesses.values())
         return max((int.from_bytes(blob[:8], "big") for blob in blobs if blob), default=0) * 10**9
 
-    def widen(self, from_unix_ns: int, to_unix_ns: int) -> tuple[int, int]:
-        """Returns the times that apply to this log (section 21.8)."""
-        ends = sorted(self.ledger_policy.ends_of(self.ledger).items())
-        repairs = [end.misdated for number, end in ends if number >= self.number and end.misdated]
-        if not repairs:
-            return from_unix_ns, to_unix_ns
-        after, until = min(after for after, _ in repairs), min(until for _, until in repairs)
-        return 2**64 - 1 if from_unix_ns > until else min(from_unix_ns, after + 1), 0 if to_unix_ns > after else to_unix_ns
+    @property
+    def repairs(self) -> list[tuple[int, int]]:
+        """The policy's repairs of time at or after the end of this log."""
+        ends = self.ledger_policy.ends_of(self.ledger).items()
+        return [end.misdated for number, end in ends if number >= self.number and end.misdated]
 
     def predates(self, committed_unix_ns: int) -> bool:
         """Returns whether most cosignatures are more than 300 s older than a commit time."""
@@ -196,6 +193,15 @@ class LogRegistry(Registry):
         """Checks the signatures of a command that is inside another entry."""
         core = {"committed_unix_ns": committed_unix_ns}
         self.authorised(SimpleNamespace(kind="command", body=signed, index=index, core=core))
+
+
+def widen(query: Message, repairs: list[tuple[int, int]]) -> tuple[int, int]:
+    """Returns the times of a query for a log that these repairs follow (section 21.8)."""
+    from_unix_ns, to_unix_ns = query["from_unix_ns"], query["to_unix_ns"]
+    if not repairs:
+        return from_unix_ns, to_unix_ns
+    after, until = min(after for after, _ in repairs), min(until for _, until in repairs)
+    return 2**64 - 1 if from_unix_ns > until else min(from_unix_ns, after + 1), 0 if to_unix_ns > after else to_unix_ns
 
 
 def log_number(origin: str) -> int:

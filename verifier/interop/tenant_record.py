@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from entry_kinds import ALL_TENANTS, Kind, activity_of, kinds_of, tenant_of
-from logs import Message
+from logs import Message, widen
 from tenant_pages import ACTIVITY, KIND, ListKey, LogPages
 from verify_tlog_proof import Undecided, Wrong, derive
 
@@ -93,12 +93,18 @@ class Record:
                 self.count_keyed(log)
                 self.count_unkeyed(log)
 
+    def times_of(self, log: CoveredLog) -> tuple[int, int]:
+        """Returns the query's times for a log, widened by the repairs that the file shows."""
+        later = (it.pages for it in self.logs if it.pages.checkpoint.number > log.pages.checkpoint.number)
+        stretches = (pages.registry.genesis["predecessor"]["misdated"] for pages in later)
+        return widen(self.query, [(it["after_unix_ns"], it["until_unix_ns"]) for it in stretches if it])
+
     def find_period(self) -> range:
         """Returns `L .. U-1`."""
         query = self.query
         low, high = query["from_index"], query["to_index"] or INFINITE
         for log in self.logs:
-            from_unix_ns, to_unix_ns = log.pages.checkpoint.widen(query["from_unix_ns"], query["to_unix_ns"])
+            from_unix_ns, to_unix_ns = self.times_of(log)
             for index, entry in log.pages.entries.items():
                 time = entry.core["committed_unix_ns"]
                 if index < query["from_index"] or time < from_unix_ns:

@@ -25,6 +25,7 @@ from logs import (
     Message,
     check_succession,
     lost_before,
+    widen,
 )
 from tenant_pages import LogPages
 from tenant_record import INFINITE, Record, overlap
@@ -159,6 +160,8 @@ def coverage_gaps(record: Record, newest: LogCheckpoint, scope: Message) -> Iter
         if number not in present and overlap(indexes, period):
             yield f"log {number} overlaps the period and is not in the file"
     for log in record.logs:
+        if record.times_of(log) != widen(record.query, log.pages.checkpoint.repairs):
+            yield f"log {log.pages.checkpoint.number} has misdated entries, and the file lacks their repair"
         if not log.has_unkeyed_whole(period):
             unkeyed = overlap(log.unkeyed, period)
             yield f"entries {unkeyed.start} to {unkeyed.stop - 1} carry no keys and are not all in the file"
