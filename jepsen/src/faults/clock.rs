@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use proofline_cluster::TENANT;
+use proofline_ledger::limits::RETENTION_DAYS_MIN;
+use proofline_proto::{Reason, v1};
 use tokio::time::Instant;
 
 use super::{FaultOutcome, NodeLane, majority_after};
@@ -36,6 +39,7 @@ impl NodeLane<'_> {
     }
 
     pub(super) async fn step_clocks(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
+        self.shorten_retention().await?;
         let (clocks, days) = (self.clocks(targets)?, days_ahead(planned));
         clocks.iter().try_for_each(|clock| clock.set_off(days * DAY_S))?;
         let reporting = self.watch_for("clock_step", planned.duration).await?;
@@ -46,6 +50,7 @@ impl NodeLane<'_> {
 
     /// The ledger's time stays ahead for the rest of the run.
     pub(super) async fn restart_with_wrong_clocks(&mut self, planned: &Planned) -> Result<FaultOutcome> {
+        self.shorten_retention().await?;
         let (majority, days) = (majority_after(&self.fleet.voters(), planned.place), days_ahead(planned));
         self.restart_by_clock(&majority, days * DAY_S).await?;
         for slot in &majority {
@@ -58,6 +63,13 @@ impl NodeLane<'_> {
         let ahead = self.watch_for("time_ahead", 4 * LOOK_AGAIN).await?;
         let story = format!("the clocks are ahead by {days} days; {paused} nodes paused retention");
         Ok(FaultOutcome::counted([("nodes_whose_time_is_ahead", ahead)], story))
+    }
+
+    /// Before apply version 3 the shortest retention is longer than any jump.
+    async fn shorten_retention(&self) -> Result<()> {
+        let retention = v1::SetRetention { tenant_id: TENANT.to_owned(), days: RETENTION_DAYS_MIN, reason: "the shortest".to_owned() };
+        let harmless = [Reason::AlreadyDone, Reason::BelowRetentionFloor];
+        self.fleet.govern(&self.observer, "set the retention", v1::command::Action::SetRetention(retention), &harmless).await
     }
 
     async fn restart_by_clock(&mut self, targets: &[Place], ahead_s: i64) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Uploads payloads under the shortest retention, and reads them back through every node at the end.
+//! Uploads payloads, and reads them back through every node at the end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,6 @@ use proofline_client::{
     Client, Collector, LaneName, LaneSigner, PayloadState, PayloadUpload, Profile, RetryPolicy, SourceEvent, commit_to, generate_key,
 };
 use proofline_cluster::{ORIGIN, TENANT, spiffe};
-use proofline_ledger::limits::RETENTION_DAYS_MIN;
 use proofline_proto::{
     content::{self, ContentKind},
     v1::{self, command::Action},
@@ -40,10 +39,10 @@ pub struct PayloadWorkload {
 }
 
 impl PayloadWorkload {
-    /// Registers the collector, sets the retention, and starts.
+    /// Registers the collector, and starts.
     ///
     /// # Errors
-    /// When the cluster refuses either.
+    /// When the cluster refuses that.
     pub async fn start(fleet: &Fleet, observer: &ClusterObserver) -> Result<Self> {
         let key = generate_key()?;
         let registration = v1::RegisterCollector {
@@ -56,8 +55,6 @@ impl PayloadWorkload {
             ..Default::default()
         };
         fleet.govern(observer, "register the collector of payloads", Action::RegisterCollector(registration), &[]).await?;
-        let retention = v1::SetRetention { tenant_id: TENANT.to_owned(), days: RETENTION_DAYS_MIN, reason: "the shortest".to_owned() };
-        fleet.govern(observer, "set the retention", Action::SetRetention(retention), &[]).await?;
 
         let client = Client::connect(&Profile::load(&fleet.plan.add_client(PAYLOAD_COLLECTOR)?)?, RETRY)?;
         let lane = LaneName { origin: ORIGIN.to_owned(), collector_id: PAYLOAD_COLLECTOR.to_owned(), lane: 0 };
