@@ -1,7 +1,7 @@
 //! Health, as other people's tools ask for it.
 
 use proofline_cluster::Tls;
-use proofline_kit::{TIMEOUT, World, prelude::*};
+use proofline_kit::{TIMEOUT, World, eventually, prelude::*};
 use tonic::transport::Channel;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
@@ -23,8 +23,10 @@ pub(crate) async fn health(of: Channel, service: &str) -> ServingStatus {
 #[tokio::test]
 async fn a_node_is_healthy_while_a_leader_is_known_and_reads_need_none() {
     let mut world = World::start(3, Tls::Mutual).await;
+    // It follows `/readyz` with a delay.
     for service in std::iter::once("").chain(SERVICES) {
-        assert_eq!(health(world.channel(0, "admin"), service).await, ServingStatus::Serving, "{service:?}");
+        eventually(&format!("{service:?} serves"), async || health(world.channel(0, "admin"), service).await == ServingStatus::Serving)
+            .await;
     }
     let mut ingest = HealthClient::new(world.channel(0, "admin")).watch(HealthCheckRequest { service: SERVICES[3].to_owned() }).await;
     let changes = ingest.as_mut().unwrap().get_mut();
