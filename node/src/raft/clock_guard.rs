@@ -1,7 +1,7 @@
 //! The clock guard: a node whose clock disagrees with its peers' accepts no writes and steps down as leader.
 //!
 //! Committed time never goes backwards, so one write under a clock that is a year ahead would freeze time for a year. A verdict is valid
-//! only until this clock follows a step; then the skew is measured again. A large step is [held back](crate::time), unless the other voters
+//! only until this clock follows a step; then the skew is measured again. A large step is held back (`time.rs`), unless the other voters
 //! show that it is a correction.
 
 use std::{

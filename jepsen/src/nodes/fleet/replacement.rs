@@ -240,7 +240,8 @@ impl Fleet {
             Ok(Signatory { operator_id: name.to_owned(), key: read_key(&self.plan.operator_key(name))? })
         };
         let signatories = REGISTRARS.iter().map(|name| signatory(name)).collect::<Result<Vec<_>>>()?;
-        let command = sign_command(ORIGIN, action, SystemTime::now() + COMMAND_LIFE, &signatories)?;
+        let now = observer.client().deviating_time().await.unwrap_or_else(SystemTime::now);
+        let command = sign_command(ORIGIN, action, now + COMMAND_LIFE, &signatories)?;
         let nonce = Nonce(command.nonce.as_slice().try_into().unwrap_or_default());
         let mut actor = self.recorder().actor();
         let asked = actor.begin(NodeId(0), Asked::Govern { what: what.to_owned(), nonce }).await;
